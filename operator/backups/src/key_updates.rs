@@ -21,6 +21,9 @@ pub struct KeyUpdate {
     /// As in the backups.
     pub source: String,
     pub collected_ns: i64,
+    /// Whether it includes the keys of other namespaces. One without them makes none with them obsolete.
+    #[serde(default)]
+    pub has_tenants: bool,
     pub keys: Bundle,
 }
 
@@ -33,6 +36,7 @@ impl Repository {
             if let Ok(Some(found)) = self.key_update(&name).await
                 && found.source == update.source
                 && found.collected_ns <= update.collected_ns
+                && (update.has_tenants || !found.has_tenants)
             {
                 obsolete.push(name);
             }
@@ -104,7 +108,31 @@ mod tests {
         KeyUpdate {
             source: source.to_owned(),
             collected_ns,
+            has_tenants: false,
             keys: [("seed".to_owned(), "confidential".to_owned())].into(),
+        }
+    }
+
+    #[tokio::test]
+    async fn an_update_without_tenants_leaves_the_one_with_them() {
+        let directory = tempfile::tempdir().unwrap();
+        let options = cloud_storage::Options::new(format!("file://{}", directory.path().display()));
+        let repository = Repository::open(&options, Some("a passphrase for the test")).unwrap();
+        for (time, has_tenants, expected) in [
+            (1, true, vec![1]),
+            (2, false, vec![1, 2]),
+            (3, false, vec![1, 3]),
+            (4, true, vec![4]),
+        ] {
+            let next = KeyUpdate {
+                has_tenants,
+                ..update("a", time)
+            };
+            repository.save_keys(&next).await.unwrap();
+            let saved = repository.key_updates().await.unwrap();
+            let mut times = Vec::from_iter(saved.iter().map(|it| it.collected_ns));
+            times.sort_unstable();
+            assert_eq!(times, expected);
         }
     }
 

@@ -60,7 +60,8 @@ fn written(backup: &Backup) -> Option<&String> {
     status.backup_id.as_ref()
 }
 
-/// Whether no other Backup of the namespace has written a later backup of the same Cluster, repository and passphrase. Pure.
+/// Whether no other Backup of the namespace has written a later backup of the same Cluster, repository and passphrase.
+/// One without tenants does not take over from one with them. Pure.
 fn is_latest<'a>(backup: &Backup, mut all: impl Iterator<Item = &'a Backup>) -> bool {
     let own = &backup.spec.backup.job;
     written(backup).is_some()
@@ -70,6 +71,7 @@ fn is_latest<'a>(backup: &Backup, mut all: impl Iterator<Item = &'a Backup>) -> 
                 && job.cluster_ref == own.cluster_ref
                 && job.repository == own.repository
                 && job.passphrase_secret_ref == own.passphrase_secret_ref
+                && (other.spec.backup.includes_tenants() || !backup.spec.backup.includes_tenants())
         })
 }
 
@@ -203,6 +205,20 @@ mod tests {
     use serde_json::from_value;
 
     use super::*;
+
+    #[test]
+    fn a_backup_without_tenants_does_not_take_over_from_one_with_them() {
+        let backups = [("1", false), ("2", true), ("3", false)].map(|(id, has_tenants)| {
+            from_value::<Backup>(json!({
+                "metadata": {},
+                "spec": {"clusterRef": {"name": "main"}, "repository": {}, "includeTenants": has_tenants},
+                "status": {"phase": "Completed", "backupId": id},
+            }))
+            .unwrap()
+        });
+        let latest = backups.each_ref().map(|it| is_latest(it, backups.iter()));
+        assert_eq!(latest, [false, true, true]);
+    }
 
     #[test]
     fn the_latest_backup_in_each_repository_follows_the_ledgers_of_its_cluster() {

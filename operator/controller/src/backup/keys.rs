@@ -47,6 +47,9 @@ struct Index {
     /// Whether it was created from a backup.
     #[serde(default)]
     is_restored: bool,
+    /// Whether the keys and credentials of other namespaces were collected.
+    #[serde(default)]
+    has_tenants: bool,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
@@ -190,6 +193,7 @@ pub async fn collect(
         collected_ns,
         created_ns: target.cluster.created.and_then(nanoseconds),
         is_restored,
+        has_tenants: false,
     };
     bundle.insert(INDEX.to_owned(), json!(index).to_string());
     Ok(bundle)

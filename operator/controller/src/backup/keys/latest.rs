@@ -44,6 +44,7 @@ pub fn update_of(source: &str, keys: Bundle) -> Option<KeyUpdate> {
     Some(KeyUpdate {
         source: source.to_owned(),
         collected_ns: index.cluster().and(index.collected_ns)?,
+        has_tenants: index.has_tenants,
         keys,
     })
 }
@@ -223,7 +224,8 @@ impl Unpacked {
             }
         }
         let is_replaced = |(name, role): &(String, Role)| {
-            is_renewed(role)
+            let is_collected = later.index.has_tenants || !matches!(role, Role::TenantUser { .. });
+            (is_renewed(role) && is_collected)
                 || next
                     .iter()
                     .any(|((other, its), _)| other == name || its == role)
@@ -255,6 +257,8 @@ mod tests {
         seed: Option<&'static str>,
         /// Each User, and its credentials.
         users: &'static [(&'static str, &'static str)],
+        /// The credentials of the Users of other namespaces, if those were collected.
+        guests: Option<&'static [&'static str]>,
         revoked: &'static str,
     }
 
@@ -267,6 +271,7 @@ mod tests {
         root: "root",
         seed: Some("seed"),
         users: &[("kept", "k"), ("rotated", "r1"), ("deleted", "d")],
+        guests: None,
         revoked: "UOLD",
     };
     const UPDATE: Keys = Keys {
@@ -319,6 +324,13 @@ mod tests {
                 creds,
             )
         }));
+        all.extend(keys.guests.unwrap_or_default().iter().map(|&name| {
+            let role = Role::TenantUser {
+                account: account(),
+                user: name.to_owned(),
+            };
+            (name, role, "user.creds", name)
+        }));
         all.push(("main-keys", Role::ClusterKeys, OPERATOR_KEY, keys.root));
         let mut bundle = Bundle::from_iter(all.iter().map(|&(name, _, entry, value)| {
             let secret =
@@ -334,6 +346,7 @@ mod tests {
             collected_ns: keys.collected_ns,
             created_ns: keys.created_ns,
             is_restored: keys.is_restored,
+            has_tenants: keys.guests.is_some(),
         };
         bundle.insert(INDEX.to_owned(), json!(index).to_string());
         bundle
@@ -387,6 +400,21 @@ mod tests {
                 "k r1 d UOLD UR1"
             );
         }
+    }
+
+    #[test]
+    fn only_an_update_with_tenants_replaces_their_credentials() {
+        let backup = Keys {
+            guests: Some(&["g1"]),
+            ..BACKUP
+        };
+        let full = Keys {
+            collected_ns: Some(15),
+            guests: Some(&["g2"]),
+            ..UPDATE
+        };
+        assert_eq!(restored(backup, &[UPDATE]), "k r2 n g1 UOLD UR1");
+        assert_eq!(restored(backup, &[UPDATE, full]), "k r2 n g2 UOLD UR1");
     }
 
     #[test]

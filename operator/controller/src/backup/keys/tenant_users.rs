@@ -151,6 +151,7 @@ fn add(bundle: &mut Bundle, saved: Vec<Saved>) -> Result<Vec<String>, String> {
         }
     }
     index.secrets.splice(..0, added);
+    index.has_tenants = true;
     bundle.insert(INDEX.to_owned(), json!(index).to_string());
     Ok(left_out)
 }
