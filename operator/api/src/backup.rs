@@ -17,6 +17,9 @@ pub const RESTORED_ANNOTATION: &str = "weir.dev/restored";
 /// The condition of the Backup that keeps the credentials and revocations in its repository up to date.
 pub const KEYS_SAVED: &str = "KeysSaved";
 
+/// On that Backup, a request to compare the saved keys with the current ones. `status.confirmedKeys` repeats its value once they match.
+pub const CONFIRM_KEYS_ANNOTATION: &str = "weir.dev/confirm-keys";
+
 const ONE_TARGET: &str = "has(self.clusterRef) != has(self.accountRef)";
 const CLUSTER_HAS_KEYS: &str = "!has(self.clusterRef) || has(self.passphraseSecretRef)";
 const TENANTS_NEED_CLUSTER: &str =
@@ -274,7 +277,7 @@ pub struct RunStatus {
     #[serde(default)]
     pub phase: Phase,
     /// Conditions: `Ready` once it has completed, `Reconciling` and `Stalled`. A Cluster's latest Backup in a repository has
-    /// `KeysSaved`, which is true while that holds the current credentials and revocations.
+    /// `KeysSaved`, which is true if that held the current credentials and revocations at the last check.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -327,6 +330,10 @@ pub struct RunStatus {
     /// Backup only: the same of those that a Job is saving.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pending_keys: Option<String>,
+    /// Backup only: the value of its annotation `weir.dev/confirm-keys`, once the repository has all credentials and
+    /// revocations from before that was set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub confirmed_keys: Option<String>,
     /// Why the Job's pod does not start, or why its last attempt failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,

@@ -5,10 +5,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::backup::{JobSettings, KEYS_SAVED, RunStatus};
+use api::backup::{CONFIRM_KEYS_ANNOTATION, JobSettings, KEYS_SAVED, RunStatus};
 use api::{Backup, Reason};
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use k8s_openapi::jiff::Timestamp;
 use kube::core::{DeserializeGuard, PartialObjectMeta};
 use kube::runtime::events::EventType;
 use kube::runtime::reflector::ObjectRef;
@@ -22,6 +23,7 @@ use super::target::{Target, list};
 use super::{coverage, ledgers};
 use crate::conditions::{self, ConditionState};
 use crate::context::Context;
+use crate::explain::chain;
 use crate::names;
 use crate::workers::Action;
 
@@ -79,36 +81,62 @@ fn is_latest<'a>(backup: &Backup, mut all: impl Iterator<Item = &'a Backup>) -> 
 pub async fn reconcile(backup: &Backup, context: &Context) -> kube::Result<Action> {
     let mut status = backup.status.clone().unwrap_or_default();
     let outcome = advance(backup, context, &mut status).await;
+    let had_failed = failure(&status).is_some();
+    let state = record(backup, &mut status, &outcome, run::now(context));
+    if backup.status.as_ref() != Some(&status)
+        && run::write_status(context, backup, &status).await?
+        && let Some((reason @ Reason::KeysNotSaved, why)) = &state
+        && !had_failed
+    {
+        context
+            .event(&backup.object_ref(&()), EventType::Warning, *reason, why)
+            .await;
+    }
     if status.pending_keys.is_none() {
         job::delete_plans(context, backup).await?;
     }
-    let now = run::now(context);
-    let before = condition(&status).cloned();
+    if let Err(Halt::Kubernetes(error)) = outcome {
+        return Err(error);
+    }
+    Ok(state.map_or(Action::await_change(), |_| Action::requeue(RESYNC)))
+}
+
+/// Puts the outcome of [`advance`] into the status. Returns the reason and message of the condition, if it has one. Pure.
+fn record(
+    backup: &Backup,
+    status: &mut RunStatus,
+    outcome: &Result<bool, Halt>,
+    now: Timestamp,
+) -> Option<(Reason, String)> {
+    let before = condition(status).cloned();
     let is_late = before.as_ref().is_some_and(|it| {
         it.status == "False" && now.duration_since(it.last_transition_time.0) >= START_GRACE
     });
-    let failure = before
-        .as_ref()
-        .filter(|it| it.reason == Reason::KeysNotSaved.as_str());
     let state = match outcome {
         Ok(false) => None,
-        Ok(true) => Some((
-            Reason::Completed,
-            "the repository has the current credentials and revocations".to_owned(),
-        )),
+        Ok(true) => {
+            // The Backup was read before the Secrets, so these are at least as new as the annotation.
+            status.confirmed_keys = backup.annotations().get(CONFIRM_KEYS_ANNOTATION).cloned();
+            let message = "the repository has the current credentials and revocations";
+            Some((Reason::Completed, message.to_owned()))
+        }
         Err(Halt::Running {
             problem: Some(why), ..
-        }) if is_late => Some((Reason::KeysNotSaved, why)),
+        }) if is_late => Some((Reason::KeysNotSaved, why.clone())),
         // A failure is reported until another attempt has succeeded.
-        Err(Halt::Running { .. }) if let Some(failure) = failure => {
-            Some((Reason::KeysNotSaved, failure.message.clone()))
-        }
-        Err(Halt::Running { job, .. }) => Some((
-            Reason::Running,
-            format!("Job {job} is saving changed credentials"),
-        )),
-        Err(Halt::At(_, _, why)) => Some((Reason::KeysNotSaved, why)),
-        Err(Halt::Kubernetes(error)) => return Err(error),
+        Err(Halt::Running { job, .. }) => Some(match failure(status) {
+            Some(failure) => (Reason::KeysNotSaved, failure.message.clone()),
+            None => (
+                Reason::Running,
+                format!("Job {job} is saving changed credentials"),
+            ),
+        }),
+        Err(Halt::At(_, _, why)) => Some((Reason::KeysNotSaved, why.clone())),
+        // A Backup without the condition may not be the one that saves the keys.
+        Err(Halt::Kubernetes(error)) => before.is_some().then(|| {
+            let message = format!("cannot check or save the keys: {}", chain(error));
+            (Reason::KeysNotSaved, message)
+        }),
     };
     let states = state.iter().map(|(reason, message)| {
         ConditionState::new(KEYS_SAVED, *reason == Reason::Completed, *reason, message)
@@ -121,16 +149,11 @@ pub async fn reconcile(backup: &Backup, context: &Context) -> kube::Result<Actio
     );
     status.conditions.retain(|it| it.type_ != KEYS_SAVED);
     status.conditions.extend(new);
-    if backup.status.as_ref() != Some(&status)
-        && run::write_status(context, backup, &status).await?
-        && let Some((reason @ Reason::KeysNotSaved, why)) = &state
-        && failure.is_none()
-    {
-        context
-            .event(&backup.object_ref(&()), EventType::Warning, *reason, why)
-            .await;
-    }
-    Ok(state.map_or(Action::await_change(), |_| Action::requeue(RESYNC)))
+    state
+}
+
+fn failure(status: &RunStatus) -> Option<&Condition> {
+    condition(status).filter(|it| it.reason == Reason::KeysNotSaved.as_str())
 }
 
 pub fn condition(status: &RunStatus) -> Option<&Condition> {
@@ -205,6 +228,35 @@ mod tests {
     use serde_json::from_value;
 
     use super::*;
+
+    #[test]
+    fn only_a_successful_check_reports_the_keys_as_saved() {
+        let mut status = RunStatus::default();
+        let mut check = |request: &str, outcome: Result<bool, Halt>| {
+            let metadata = json!({"annotations": {CONFIRM_KEYS_ANNOTATION: request}});
+            let backup: Backup =
+                from_value(json!({"metadata": metadata, "spec": {"repository": {}}})).unwrap();
+            record(&backup, &mut status, &outcome, Timestamp::UNIX_EPOCH);
+            json!([
+                condition(&status).map(|it| &it.status),
+                status.confirmed_keys
+            ])
+        };
+        let error = || {
+            Halt::Kubernetes(kube::Error::SerdeError(
+                from_value::<u8>(json!("")).unwrap_err(),
+            ))
+        };
+        let running = Halt::Running {
+            job: String::new(),
+            problem: None,
+        };
+        assert_eq!(check("a", Err(error())), json!([null, null]));
+        assert_eq!(check("a", Ok(true)), json!(["True", "a"]));
+        assert_eq!(check("b", Err(error())), json!(["False", "a"]));
+        assert_eq!(check("b", Err(running)), json!(["False", "a"]));
+        assert_eq!(check("b", Ok(true)), json!(["True", "b"]));
+    }
 
     #[test]
     fn a_backup_without_tenants_does_not_take_over_from_one_with_them() {
