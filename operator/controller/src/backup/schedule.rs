@@ -91,11 +91,10 @@ pub async fn reconcile(scheduled: ScheduledBackup, context: Arc<Context>) -> kub
     if scheduled.status.as_ref() != Some(&status) {
         run::write_status(&context, &scheduled, &status).await?;
     }
-    for (backup, run) in backups.iter().zip(&runs).rev().skip(HISTORY) {
-        if run.phase.is_final()
-            && let Err(error) = api
-                .delete(&backup.name_any(), &DeleteParams::background())
-                .await
+    for at in expired(&runs) {
+        if let Err(error) = api
+            .delete(&backups[at].name_any(), &DeleteParams::background())
+            .await
             && !is_missing(&error)
         {
             return Err(error);
@@ -107,6 +106,17 @@ pub async fn reconcile(scheduled: ScheduledBackup, context: Arc<Context>) -> kub
         .map(|time| time.0.duration_since(now).unsigned_abs());
     let resync = obstacle.map_or(RESYNC, |_| BLOCKED_RESYNC);
     Ok(Action::requeue(waits.fold(resync, Duration::min)))
+}
+
+/// The positions of the Backups to delete, which come oldest first. The latest one that has written a backup stays,
+/// because it saves the Cluster's revocations. Pure.
+fn expired(runs: &[RunStatus]) -> Vec<usize> {
+    let kept = runs
+        .iter()
+        .rposition(|run| run.phase.is_final() && run.backup_id.is_some());
+    let old = 0..runs.len().saturating_sub(HISTORY);
+    old.filter(|at| runs[*at].phase.is_final() && Some(*at) != kept)
+        .collect()
 }
 
 /// Computes the new status, and the scheduled time of the Backup to create now, if any. Missed runs are merged into one. Pure.
@@ -417,6 +427,17 @@ mod tests {
             backup_time: Some(Time(at(time))),
             ..RunStatus::default()
         }
+    }
+
+    #[test]
+    fn failures_do_not_displace_the_backup_that_saves_the_keys() {
+        let mut runs = vec![run(Phase::Failed, "01:00"); HISTORY + 3];
+        for written in &mut runs[..2] {
+            written.backup_id = Some("id".to_owned());
+        }
+        assert_eq!(expired(&runs), [0, 2]);
+        runs[HISTORY].backup_id = Some("id".to_owned());
+        assert_eq!(expired(&runs), [0, 1, 2]);
     }
 
     #[test]
