@@ -270,6 +270,17 @@ impl Ledger {
         }
     }
 
+    /// Adds the revocations of another ledger, and drops the grants that they revoke. A renewal would otherwise reuse
+    /// their keys, which may have leaked.
+    pub(super) fn add_revocations(&mut self, other: &RevocationList) {
+        self.revocations.merge(other);
+        for holder in self.holders.values_mut() {
+            holder
+                .grants
+                .retain(|grant| other.cutoff(&grant.key) < Some(grant.issued_s));
+        }
+    }
+
     /// Revokes all of a User's credentials, except the latest if its deletion policy retains them.
     pub(super) fn release(&mut self, user: &ResourceId, now_s: i64) {
         // A token user was given no credentials, so there are none to retain.
@@ -354,6 +365,19 @@ mod tests {
         assert_eq!(copy.users(), [user("b/web"), user("tenant/app")]);
         assert_eq!(copy.grants(&user("b/web")), grants);
         assert_eq!(copy.revocations, ledger.revocations);
+    }
+
+    #[test]
+    fn a_key_that_another_ledger_revoked_is_not_used_again() {
+        let user = parse_id(Kind::User, "a/web").expect("an id");
+        for (until_s, is_current) in [(4, true), (5, false)] {
+            let mut ledger = Ledger::default();
+            ledger.record(&user, Grant::of_key("UA", 5, String::new()));
+            let mut other = RevocationList::default();
+            other.revoke("UA", until_s, None);
+            ledger.add_revocations(&other);
+            assert_eq!(ledger.current(&user).is_some(), is_current);
+        }
     }
 
     #[test]

@@ -32,7 +32,7 @@ impl SavedLedger {
     }
 
     pub fn add_revocations(&mut self, other: &SavedLedger) {
-        self.0.revocations.merge(&other.0.revocations);
+        self.0.add_revocations(&other.0.revocations);
     }
 
     /// A ledger with only the revocations that `other` lacks, if there are any.
