@@ -13,9 +13,9 @@ kind: Account
 metadata:
   name: gallery
 spec:
-  # The limit counts all replicas: three replicas of 1Gi use 3Gi.
+  # The limit counts all replicas: three replicas of 256Mi use 768Mi.
   jetstreamLimits:
-    fileStore: 3Gi
+    fileStore: 768Mi
 ---
 apiVersion: weir.dev/v1
 kind: User
@@ -35,7 +35,7 @@ spec:
   description: Pictures of the last year
   replicas: 3
   # When the store is full, new objects are rejected; existing ones are not discarded.
-  limits: {maxBytes: 1Gi}
+  limits: {maxBytes: 256Mi}
   # Objects expire at this age. Omit to keep them indefinitely.
   ttl: 365d
   # S2 helps with text; pictures are already compressed.
