@@ -267,6 +267,10 @@ pub struct ClusterSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["namespace"]))]
     pub namespace_quotas: Vec<NamespaceQuota>,
+    /// Let the Accounts' storage limits add up to more than the brokers can store, so that one Account can fill the space of
+    /// the others. Default: limits are reserved, and an increase that does not fit is refused.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub overcommit_storage: bool,
     /// Restrictions on the Bridges of this cluster's Accounts. Default: none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bridges: Option<crate::bridge::BridgePolicy>,

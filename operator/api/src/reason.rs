@@ -369,6 +369,8 @@ reasons! {
             => "To keep the data, set `deletionPolicy: Retain`. Otherwise correct or delete those resources." in "develop/resources.md#deleting-and-renaming";
         StorageFull: "The account has no file storage left for MQTT sessions."
             => "Raise `fileStore`, or free some.";
+        StorageNotReserved: "The Account's storage limits do not fit beside those of the Cluster's other Accounts."
+            => "Lower the limits, or enlarge the Cluster." in "secure/authentication.md#reserved-storage";
         StreamLimitReached: "The account has no stream left for MQTT sessions."
             => "Raise `streams`, or delete one.";
         StreamVanished: "The stream in `status.lastSeen` is gone."

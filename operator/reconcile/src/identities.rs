@@ -15,6 +15,7 @@ pub(crate) mod mqtt;
 mod passwords;
 mod permissions;
 mod quota;
+mod reservation;
 mod resolver;
 mod retained;
 mod revocations;

@@ -93,6 +93,11 @@ pub trait Lookup: Send + Sync {
     fn quota(&self, _namespace: &str) -> Option<NamespaceQuota> {
         None
     }
+
+    /// Whether an account's storage limits may grow only into space that no other account has reserved.
+    fn reserves_storage(&self) -> bool {
+        false
+    }
 }
 
 /// All resources of an installation, those that are being deleted included.

@@ -62,6 +62,8 @@ pub fn localize(name: String, mut spec: ClusterSpec) -> (LocalCluster, Vec<Strin
     };
     let defaults: ClusterSpec = serde_json::from_value(json!({})).unwrap_or_default();
     spec.replicas = defaults.replicas;
+    // A local cluster reserves no storage anyway.
+    spec.overcommit_storage = defaults.overcommit_storage;
     let ignored = differences("", &json!(spec), &json!(defaults));
     if !ignored.is_empty() {
         notes.push(format!(

@@ -186,6 +186,7 @@ impl LastApplied {
             network_policy,
             allowed_namespaces: newest.allowed_namespaces,
             namespace_quotas: newest.namespace_quotas,
+            overcommit_storage: newest.overcommit_storage,
             bridges: newest.bridges,
             update: newest.update,
             scale_down: newest.scale_down,

@@ -47,6 +47,7 @@ pub struct ClusterView {
     /// The other namespaces whose Accounts the Cluster allows.
     allowed_namespaces: Vec<String>,
     quotas: Value,
+    overcommits_storage: bool,
     bridges: Value,
     token_login: Value,
     /// The Cluster's `status.unmanaged`.
@@ -106,6 +107,7 @@ impl ClusterView {
             bridges: spec["bridges"].clone(),
             token_login: spec["tokenLogin"].clone(),
             quotas: spec["namespaceQuotas"].clone(),
+            overcommits_storage: spec["overcommitStorage"] == true,
             unmanaged: object.data["status"]["unmanaged"].clone(),
             reference: object.object_ref(&ClusterView::resource()),
             created: created.map(|time| time.0),
@@ -135,6 +137,11 @@ impl ClusterView {
         let default = named("*").filter(|_| namespace != self.namespace);
         // The Cluster itself reports a quota that cannot be read.
         serde_json::from_value(named(namespace).or(default)?.clone()).ok()
+    }
+
+    /// Whether Accounts must fit on the brokers. Those of a backup need not, or an overcommitted Cluster could not be restored.
+    pub fn reserves_storage(&self) -> bool {
+        !self.overcommits_storage && self.awaited_restore.is_none()
     }
 
     pub fn issuers(&self) -> Issuers {

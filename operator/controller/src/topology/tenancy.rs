@@ -89,4 +89,8 @@ impl Lookup for Tenancy<'_> {
     fn quota(&self, namespace: &str) -> Option<NamespaceQuota> {
         self.latest().quota(namespace)
     }
+
+    fn reserves_storage(&self) -> bool {
+        self.latest().reserves_storage()
+    }
 }

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use api::status::{Reported, STALLED, SYNCED};
+use api::status::{RECONCILING, Reported, STALLED, SYNCED};
 use api::{Account, Consumer, KVBucket, Kind, ObjectStore, Reason, ResourceId, Stream, User};
 use futures::{StreamExt, stream};
 use kube::ResourceExt;
@@ -176,10 +176,17 @@ impl Dependent for Account {
             .status
             .as_ref()
             .map(|it| (&it.public_key, &it.signing_key));
+        // Streams that were refused for lack of storage can be created once it is reserved.
+        let cause = self
+            .true_condition(STALLED)
+            .or(self.true_condition(RECONCILING));
+        let lacks_storage =
+            cause.is_some_and(|it| it.reason == Reason::StorageNotReserved.as_str());
         json!([
             self.metadata.generation,
             self.metadata.deletion_timestamp.is_some(),
             keys,
+            lacks_storage,
             self.observed_generation()
         ])
     }

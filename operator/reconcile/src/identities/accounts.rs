@@ -12,6 +12,7 @@ use serde_json::json;
 use super::claims::{differences, hash};
 use super::imports::{Applicant, Decision, decide};
 use super::ledger::Ledger;
+use super::reservation::{self, Reservation};
 use super::signing::Ring;
 use super::{Error, Registry, access, authorization, escrow, quota, retained, signing, usage};
 use crate::bootstrap::{RootsError, load, load_or_make};
@@ -51,6 +52,25 @@ struct Earlier {
     served: Option<AccountClaims>,
 }
 
+impl Earlier {
+    async fn read(registry: Registry<'_>, id: &ResourceId, key: &str) -> Result<Earlier, Error> {
+        Ok(Earlier {
+            kept: kept_claims(registry, id).await?,
+            served: registry.lookup(key).await?,
+        })
+    }
+
+    /// The limits that the account has, or had before the servers lost it.
+    fn limits(&self, registry: Registry<'_>, key: &str) -> Option<&OperatorLimits> {
+        // A tenant can write to the key store, so only the operator's signature proves a grant.
+        let operator = registry.roots.operator.public_key();
+        let kept = self.kept.as_ref();
+        let kept = kept.filter(|kept| kept.issuer == operator && kept.subject == key);
+        let claims = self.served.as_ref().or(kept)?;
+        Some(&claims.body.limits)
+    }
+}
+
 /// Publishes the desired claims of an account to the servers.
 pub(crate) async fn reconcile(registry: Registry<'_>, desired: &ValidatedAccount) -> Reconciled {
     let outcome = match escrow::restore(registry, &desired.place).await {
@@ -67,23 +87,22 @@ async fn try_reconcile(
     desired: &ValidatedAccount,
 ) -> Result<Reconciled, Error> {
     let id = &desired.place.id;
-    let quota = registry.resources.quota(&id.namespace);
-    let _quota_lock = match quota {
-        Some(_) => Some(registry.ledgers.lock(&id.namespace).await),
-        None => None,
-    };
     let Some(key) = key_for(registry, desired).await? else {
         let message = "not found on the server, and managementPolicy Observe does not create it";
         let verdict = Verdict::stalled(Reason::NotFound, &message);
         return Ok(Reconciled::not_begun(verdict));
     };
-    let mut open = registry.open_ledger(&key.public_key()).await?;
+    let public_key = key.public_key();
+    let reservation = reserve(registry, desired, &public_key).await?;
+    let quota = registry.resources.quota(&id.namespace);
+    let _quota_lock = match quota {
+        Some(_) => Some(registry.ledgers.lock(&id.namespace).await),
+        None => None,
+    };
+    let mut open = registry.open_ledger(&public_key).await?;
     open.ledger.set_account(id);
     let (imports, unresolved) = imports(registry, desired).await?;
-    let earlier = Earlier {
-        kept: kept_claims(registry, &desired.place.id).await?,
-        served: registry.lookup(&key.public_key()).await?,
-    };
+    let earlier = Earlier::read(registry, id, &public_key).await?;
     let may_change = desired.may_change(earlier.served.is_some());
     let ring = ring(registry, desired, &earlier, may_change).await?;
     let mut claims = AccountClaims::new(&open.key);
@@ -96,11 +115,20 @@ async fn try_reconcile(
         Some(served) if !may_change => served.body.limits.management_user.clone(),
         _ => own_user(&key).public_key(),
     };
-    let (mut refusal, unexported) = add_imports(registry, id, &mut claims, imports, served).await?;
-    if let Some(quota) = &quota {
-        let account = (id, &key, served);
-        refusal =
-            refusal.or(apply_quota(registry, quota, account, &mut claims, &mut open.ledger).await?);
+    let (refusal, unexported) = add_imports(registry, id, &mut claims, imports, served).await?;
+    let over_quota = match &quota {
+        Some(quota) => apply_quota(registry, quota, id, &mut claims).await?,
+        None => None,
+    };
+    let limits = &mut claims.body.limits;
+    let unreserved = reservation.as_ref().and_then(|reservation| {
+        let held = earlier.limits(registry, &public_key);
+        reservation.apply(limits, held, open.ledger.overuse)
+    });
+    let refusal = refusal.or(unreserved).or(over_quota);
+    if let Some(served) = served {
+        let change = (&served.body.limits, &claims.body.limits);
+        record_overuse(registry, quota.is_some(), &key, change, &mut open.ledger).await;
     }
     for earlier in earlier.kept.iter().chain(served) {
         open.ledger.revocations.absorb(earlier);
@@ -144,7 +172,7 @@ async fn try_reconcile(
         limits: known_to_servers.map(|claims| claims.body.limits.clone()),
         diff,
         status: AccountStatus {
-            public_key: Some(key.public_key()),
+            public_key: Some(public_key),
             signing_key: signer.map(KeyPair::public_key),
             claims_hash: Some(hash(&claims)),
             ..AccountStatus::default()
@@ -196,20 +224,50 @@ async fn add_imports(
 async fn apply_quota(
     registry: Registry<'_>,
     quota: &NamespaceQuota,
-    (id, key, served): (&ResourceId, &KeyPair, Option<&AccountClaims>),
+    id: &ResourceId,
     claims: &mut AccountClaims,
-    ledger: &mut Ledger,
 ) -> Result<Option<Verdict>, Error> {
     let shares = quota::shares(registry, &id.namespace, quota).await?;
     let available = quota::available(quota, &shares, &claims.subject);
     let limits = &mut claims.body.limits;
     let excess = quota::excess(limits, available);
     quota::clamp(limits, available);
-    if let Some(served) = served {
-        let info = usage::jetstream(registry, key.clone()).await;
-        ledger.overuse = quota::overuse(info.as_ref(), ledger.overuse, &served.body.limits, limits);
-    }
     Ok(excess.map(|why| Verdict::stalled(Reason::QuotaExceeded, &why)))
+}
+
+/// Begins a reservation if the account's storage limits are to grow.
+async fn reserve(
+    registry: Registry<'_>,
+    desired: &ValidatedAccount,
+    key: &str,
+) -> Result<Option<Reservation>, Error> {
+    if !registry.resources.reserves_storage() || !desired.has_jetstream() {
+        return Ok(None);
+    }
+    let earlier = Earlier::read(registry, &desired.place.id, key).await?;
+    let grows = reservation::grows(earlier.limits(registry, key), &desired.claims.limits);
+    Ok(
+        match grows && desired.may_change(earlier.served.is_some()) {
+            true => Some(Reservation::begin(registry, key).await),
+            false => None,
+        },
+    )
+}
+
+/// Records the usage beyond the new limits, if a namespace quota or a reservation depends on it.
+async fn record_overuse(
+    registry: Registry<'_>,
+    has_quota: bool,
+    key: &KeyPair,
+    (old, new): (&OperatorLimits, &OperatorLimits),
+    ledger: &mut Ledger,
+) {
+    let is_lowered = reservation::grows(Some(new), old);
+    let may_exceed = is_lowered || ledger.overuse != quota::Overuse::default();
+    if has_quota || may_exceed && registry.resources.reserves_storage() {
+        let info = usage::jetstream(registry, key.clone()).await;
+        ledger.overuse = quota::overuse(info.as_ref(), ledger.overuse, old, new);
+    }
 }
 
 /// The keys that sign the account's users, rotated if a rotation is due.

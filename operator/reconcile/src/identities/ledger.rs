@@ -38,7 +38,7 @@ pub(super) struct Ledger {
     /// The Users, by `namespace/name`.
     holders: BTreeMap<String, Holder>,
     pub(super) revocations: RevocationList,
-    /// Usage that exceeds the account's limits. It counts against the namespace's quota instead of those limits.
+    /// Usage that exceeds the account's limits. It counts against the namespace's quota and the cluster's storage instead of those limits.
     pub(super) overuse: Overuse,
     #[serde(skip_serializing_if = "PasswordList::is_empty")]
     pub(super) passwords: PasswordList,

@@ -28,7 +28,7 @@ pub(super) struct OpenLedger {
 }
 
 impl Ledgers {
-    /// Locks an account by its key, or a namespace's quota by its name. To hold both, lock the namespace first.
+    /// Locks the cluster's storage, a namespace's quota by its name, or an account by its key. To hold several, lock them in that order.
     pub(super) async fn lock(&self, name: &str) -> OwnedMutexGuard<()> {
         let lock = {
             let mut locks = self.locks.lock();

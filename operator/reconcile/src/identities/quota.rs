@@ -26,13 +26,13 @@ const RESOURCES: [&str; 7] = [
     "rateLimits.bytes",
     "rateLimits.apiRequests",
 ];
-const FILE: usize = 0;
-const MEMORY: usize = 1;
+pub(super) const FILE: usize = 0;
+pub(super) const MEMORY: usize = 1;
 const STREAMS: usize = 2;
 const CONNECTIONS: usize = 3;
 /// The index of the first of the three rates.
 const RATES: usize = 4;
-const UNLIMITED: u64 = u64::MAX;
+pub(super) const UNLIMITED: u64 = u64::MAX;
 
 /// An account's part of its namespace's quota.
 pub(super) struct Share {
@@ -164,7 +164,7 @@ pub(super) fn overuse(
 }
 
 /// The amounts that these limits count against a quota.
-fn charge(limits: &OperatorLimits) -> Amounts {
+pub(super) fn charge(limits: &OperatorLimits) -> Amounts {
     let [messages, bytes, api_requests] = rate_amounts(limits.rate_limits);
     let mut sum = [0, 0, 0, amount(limits.conn), messages, bytes, api_requests];
     let tiers = limits.tiered_limits.iter();

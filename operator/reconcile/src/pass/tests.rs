@@ -5,6 +5,7 @@ mod causes;
 mod keys;
 mod passwords;
 mod replicas;
+mod reservation;
 mod revocation;
 mod scheduling;
 mod tenancy;

@@ -96,6 +96,9 @@ impl State {
                     .remove(request.body.0["accounts"][0].as_str().unwrap());
                 json!({})
             }
+            ["$SYS", "REQ", "SERVER", "PING", "JSZ"] => {
+                json!({"data": {"config": {"max_storage": u64::MAX, "max_memory": u64::MAX}}})
+            }
             ["$SYS", ..] => json!({}),
             ["$JS", "API", "ACCOUNT", "PURGE", account] => {
                 self.assets.remove(*account);

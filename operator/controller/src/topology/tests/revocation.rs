@@ -1,4 +1,4 @@
-//! When a deleted User keeps its finalizer, and which quota applies.
+//! When a deleted User keeps its finalizer, and which quotas apply.
 
 use super::*;
 
@@ -42,4 +42,20 @@ fn the_default_quota_is_for_other_namespaces_without_their_own() {
     let cluster = world.cluster("shop", "main").expect("it exists");
     let streams = ["shop", "big", "any"].map(|namespace| cluster.quota(namespace)?.streams);
     assert_eq!(streams, [None, Some(9), Some(1)]);
+}
+
+#[test]
+fn storage_is_reserved_unless_the_cluster_overcommits_or_is_being_restored() {
+    for (spec, expected) in [
+        (json!({}), true),
+        (json!({"overcommitStorage": true}), false),
+        (json!({"bootstrap": {"restoreRef": {"name": "all"}}}), false),
+    ] {
+        let world = World {
+            clusters: clusters(&[("main", spec)]),
+            ..World::default()
+        };
+        let cluster = world.cluster("shop", "main").expect("it exists");
+        assert_eq!(cluster.reserves_storage(), expected);
+    }
 }

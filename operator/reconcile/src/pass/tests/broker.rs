@@ -27,6 +27,8 @@ pub(super) struct FakeBroker {
     /// The configurations by `STREAM` or `STREAM.CONSUMER`.
     configs: Mutex<BTreeMap<String, Value>>,
     scheduling: Mutex<Value>,
+    /// The `config` of the JetStream report.
+    capacity: Mutex<Value>,
 }
 
 impl FakeBroker {
@@ -42,11 +44,16 @@ impl FakeBroker {
             claims: Mutex::default(),
             configs: Mutex::default(),
             scheduling: Mutex::default(),
+            capacity: Mutex::default(),
         }
     }
 
     pub(super) fn set_reachable(&self, is_reachable: bool) {
         self.is_reachable.store(is_reachable, Ordering::Relaxed);
+    }
+
+    pub(super) fn set_capacity(&self, volume: i64, memory: i64) {
+        *self.capacity.lock() = json!({"max_storage": volume, "max_memory": memory});
     }
 
     pub(super) fn pushes(&self) -> usize {
@@ -115,6 +122,10 @@ impl FakeBroker {
                 let statistics = json!([{"acc": account, "conns": 2, "num_subscriptions": 5}]);
                 let response = json!({"data": {"account_statz": statistics}});
                 response.to_string().into_bytes()
+            }
+            ["$SYS", "REQ", "SERVER", "PING", "JSZ"] => {
+                let config = self.capacity.lock().clone();
+                json!({"data": {"config": config}}).to_string().into_bytes()
             }
             ["$JS", "API", "INFO"] => {
                 let configs = self.configs.lock();

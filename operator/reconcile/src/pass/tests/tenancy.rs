@@ -34,7 +34,7 @@ impl Lookup for Rules {
 }
 
 impl World {
-    fn served(&self, account: &str) -> AccountClaims {
+    pub(super) fn served(&self, account: &str) -> AccountClaims {
         let seed =
             std::fs::read_to_string(self.folder.path().join(format!("accounts/{account}.nk")));
         let key = KeyPair::from_seed(seed.expect("a seed").trim()).expect("a key");

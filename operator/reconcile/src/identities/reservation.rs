@@ -1,0 +1,187 @@
+//! Storage reservations: an account's storage limits grow only into space that no other account's limits claim.
+//!
+//! Nothing here lowers a limit, so a cluster that is overcommitted keeps serving its accounts.
+//! Capacity and limits are read from the brokers, so expanded volumes and accounts without a resource count as they are.
+
+use api::{Quantity, Reason};
+use identity::jwt::OperatorLimits;
+use serde_json::Value;
+use tokio::sync::OwnedMutexGuard;
+
+use super::Registry;
+use super::quota::{self, FILE, MEMORY, Overuse, UNLIMITED};
+use crate::broker::RequestError;
+use crate::status::Verdict;
+
+/// The name of the cluster-wide lock. No namespace or account key contains a slash.
+const LOCK: &str = "cluster/storage";
+const JSZ: &str = "$SYS.REQ.SERVER.PING.JSZ";
+const MEBIBYTE: u64 = 1 << 20;
+
+/// Bytes on all brokers together.
+#[derive(Clone, Copy, Default)]
+struct Space {
+    /// Includes `memory`, because memory streams are also written to the volumes.
+    volume: u64,
+    memory: u64,
+}
+
+impl Space {
+    /// What an account with these limits can fill, and the data that it still stores beyond them.
+    fn reserved(limits: Option<&OperatorLimits>, overuse: Overuse) -> Space {
+        let charge = limits.map(quota::charge).unwrap_or_default();
+        // No Account can be unlimited, and a JWT from elsewhere must not reserve everything.
+        let [file, memory] = [FILE, MEMORY].map(|at| match charge[at] {
+            UNLIMITED => overuse[at],
+            limit => limit.max(overuse[at]),
+        });
+        Space {
+            volume: file.saturating_add(memory),
+            memory,
+        }
+    }
+
+    fn of(limits: Option<&OperatorLimits>) -> Space {
+        Space::reserved(limits, Overuse::default())
+    }
+
+    fn combine(self, other: Space, operation: fn(u64, u64) -> u64) -> Space {
+        Space {
+            volume: operation(self.volume, other.volume),
+            memory: operation(self.memory, other.memory),
+        }
+    }
+}
+
+/// Whether `to` reserves more of the volumes or of the memory than `from`.
+pub(super) fn grows(from: Option<&OperatorLimits>, to: &OperatorLimits) -> bool {
+    let from = Space::of(from);
+    let to = Space::of(Some(to));
+    to.volume > from.volume || to.memory > from.memory
+}
+
+/// One account's exclusive right to grow. Keep it until the account's claims are published.
+pub(super) struct Reservation {
+    /// The space that the other accounts leave.
+    free: Result<Space, RequestError>,
+    _lock: OwnedMutexGuard<()>,
+}
+
+impl Reservation {
+    /// Call this before locking a namespace or a ledger, so that revocations do not wait for it.
+    pub(super) async fn begin(registry: Registry<'_>, key: &str) -> Reservation {
+        let capacity = capacity(registry).await;
+        let lock = registry.ledgers.lock(LOCK).await;
+        let free = match capacity {
+            Ok(capacity) => free(registry, capacity, key).await,
+            Err(error) => Err(error),
+        };
+        Reservation { free, _lock: lock }
+    }
+
+    /// Replaces JetStream limits that do not fit with those that the account has, and returns why.
+    ///
+    /// The account gets no part of its request, because one mistyped limit would then take all that is left.
+    pub(super) fn apply(
+        &self,
+        limits: &mut OperatorLimits,
+        held: Option<&OperatorLimits>,
+        overuse: Overuse,
+    ) -> Option<Verdict> {
+        if !grows(held, limits) {
+            return None;
+        }
+        let own = Space::reserved(held, overuse);
+        let outcome = match Space::of(held).volume {
+            0 => "the account has no JetStream",
+            _ => "the account keeps its previous JetStream limits",
+        };
+        let verdict = match &self.free {
+            Ok(free) => {
+                let why = shortage(Space::of(Some(&*limits)), free.combine(own, u64::max))?;
+                Verdict::stalled(
+                    Reason::StorageNotReserved,
+                    &format!("{why}. Until then {outcome}"),
+                )
+            }
+            Err(error) => Verdict::retrying(
+                Reason::StorageNotReserved,
+                &format!("{outcome} until the brokers report their free storage: {error}"),
+            ),
+        };
+        limits.jetstream = held.map(|it| it.jetstream.clone()).unwrap_or_default();
+        limits.tiered_limits = held.map(|it| it.tiered_limits.clone()).unwrap_or_default();
+        Some(verdict)
+    }
+}
+
+/// Explains what does not fit, if anything.
+fn shortage(needed: Space, available: Space) -> Option<String> {
+    let (limits, needed, available, fields) = if needed.memory > available.memory {
+        let fields = "memory limit (jetstream.memoryStore, if set)";
+        ("memoryStore needs", needed.memory, available.memory, fields)
+    } else if needed.volume > available.volume {
+        let limits = match needed.memory {
+            0 => "fileStore needs",
+            _ => "fileStore and memoryStore need",
+        };
+        let fields = "storage.size (jetstream.fileStore, if set)";
+        (limits, needed.volume, available.volume, fields)
+    } else {
+        return None;
+    };
+    let needed = Quantity::from_bytes(needed);
+    let available = Quantity::from_bytes(available / MEBIBYTE * MEBIBYTE);
+    Some(format!(
+        "{limits} {needed} with all replicas, but only {available} is free for this Account; lower its limits or \
+         another Account's, or raise the Cluster's {fields}"
+    ))
+}
+
+/// The sum of the brokers' storage limits. In a super-cluster that covers all clusters, as an account's limits do.
+async fn capacity(registry: Registry<'_>) -> Result<Space, RequestError> {
+    let system = registry.roots.system_caller();
+    let responses = registry.broker.gather(&system, JSZ, Vec::new()).await?;
+    let expected = registry.resources.brokers().map_or(0, |it| it.count);
+    total(&responses, expected.into()).ok_or_else(|| RequestError::NoAnswer {
+        subject: JSZ.to_owned(),
+    })
+}
+
+/// A broker that did not respond counts like the smallest that did, so that a restart refuses no Account.
+fn total(responses: &[Vec<u8>], expected: usize) -> Option<Space> {
+    let mut stores = Vec::from_iter(responses.iter().filter_map(|it| store(it)));
+    let smallest = stores
+        .iter()
+        .copied()
+        .reduce(|a, b| a.combine(b, u64::min))?;
+    stores.resize(stores.len().max(expected), smallest);
+    stores
+        .into_iter()
+        .reduce(|a, b| a.combine(b, u64::saturating_add))
+}
+
+/// The storage limits in one broker's response, if it runs JetStream.
+fn store(response: &[u8]) -> Option<Space> {
+    let response: Value = serde_json::from_slice(response).ok()?;
+    let config = &response["data"]["config"];
+    Some(Space {
+        volume: config["max_storage"].as_u64().filter(|bytes| *bytes > 0)?,
+        memory: config["max_memory"].as_u64()?,
+    })
+}
+
+/// The capacity that the accounts other than `key` do not reserve.
+async fn free(registry: Registry<'_>, capacity: Space, key: &str) -> Result<Space, RequestError> {
+    let mut free = capacity;
+    let mut others = registry.list().await?;
+    others.remove(key);
+    for other in others {
+        let claims = registry.lookup(&other).await?;
+        // Another account's corrupt ledger must not block this one.
+        let ledger = registry.read_ledger(&other).await.unwrap_or_default();
+        let limits = claims.as_ref().map(|claims| &claims.body.limits);
+        free = free.combine(Space::reserved(limits, ledger.overuse), u64::saturating_sub);
+    }
+    Ok(free)
+}

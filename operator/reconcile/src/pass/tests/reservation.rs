@@ -1,0 +1,195 @@
+//! Accounts reserve their storage limits on the brokers.
+
+use identity::jwt::OperatorLimits;
+
+use super::*;
+use crate::fleet::Brokers;
+
+const MI: i64 = 1 << 20;
+
+/// Resources on a cluster that reserves storage. One of its brokers responds.
+#[derive(Default)]
+struct Reserving {
+    set: ResourceSet,
+    brokers: u16,
+    quota: Option<api::cluster::NamespaceQuota>,
+}
+
+impl Lookup for Reserving {
+    fn find(&self, id: &ResourceId) -> Option<Resource> {
+        self.set.find(id)
+    }
+
+    fn brokers(&self) -> Option<Brokers> {
+        Some(Brokers {
+            count: self.brokers,
+            ..Brokers::default()
+        })
+    }
+
+    fn quota(&self, _namespace: &str) -> Option<api::cluster::NamespaceQuota> {
+        self.quota.clone()
+    }
+
+    fn reserves_storage(&self) -> bool {
+        true
+    }
+}
+
+fn cluster(account: &str, spec: &str) -> Reserving {
+    Reserving {
+        set: read(&document("Account", account, spec)),
+        ..Reserving::default()
+    }
+}
+
+fn files(size: &str) -> String {
+    format!("jetstreamLimits: {{fileStore: {size}}}")
+}
+
+/// A world whose broker stores 100Mi, of which 20Mi may be in memory.
+fn world() -> World {
+    let world = World::new();
+    world.broker.set_capacity(100 * MI, 20 * MI);
+    world
+}
+
+impl World {
+    /// Reconciles the only Account of `cluster`; all others count as retained.
+    fn reserve(&self, cluster: &Reserving) -> Outcome {
+        let account = cluster.set.iter().next().expect("an account");
+        block_on(self.reconciler.reconcile_one(cluster, account))
+    }
+
+    /// Why an Account's limits were refused, if they were.
+    fn storage_refusal(&self, account: &str, spec: &str) -> Option<String> {
+        let outcome = self.reserve(&cluster(account, spec));
+        assert!(
+            outcome.is_synced() || reason(&outcome) == "StorageNotReserved",
+            "{outcome:?}"
+        );
+        outcome.error
+    }
+
+    fn held_limits(&self, account: &str) -> OperatorLimits {
+        self.served(account).body.limits
+    }
+}
+
+#[test]
+fn an_account_that_does_not_fit_reserves_nothing() {
+    let world = world();
+    assert_eq!(world.storage_refusal("a/one", &files("10Mi")), None);
+    let why = world
+        .storage_refusal("b/two", &files("1Gi"))
+        .expect("a refusal");
+    for part in ["needs 1Gi", "only 90Mi", "storage.size", "no JetStream"] {
+        assert!(why.contains(part), "{why}");
+    }
+    assert!(!world.held_limits("b/two").jetstream.is_enabled());
+    assert_eq!(world.storage_refusal("c/three", &files("90Mi")), None);
+    world.broker.set_capacity(1124 * MI, 0);
+    assert_eq!(world.storage_refusal("b/two", &files("1Gi")), None);
+}
+
+#[test]
+fn the_account_that_was_served_first_keeps_the_space() {
+    let mut world = world();
+    assert_eq!(world.storage_refusal("b/two", &files("60Mi")), None);
+    assert!(world.storage_refusal("a/one", &files("60Mi")).is_some());
+    let pushes = world.broker.pushes();
+    world.restart();
+    assert!(world.storage_refusal("a/one", &files("60Mi")).is_some());
+    assert_eq!(world.storage_refusal("b/two", &files("60Mi")), None);
+    assert_eq!(world.broker.pushes(), pushes);
+}
+
+#[test]
+fn a_refused_increase_keeps_the_limits_and_applies_the_rest() {
+    let world = world();
+    assert_eq!(world.storage_refusal("a/one", &files("60Mi")), None);
+    let spec = "jetstreamTiers: {R3: {fileStore: 40Mi}}, limits: {connections: 7}";
+    let why = world.storage_refusal("a/one", spec).expect("a refusal");
+    assert!(
+        why.contains("needs 120Mi") && why.contains("keeps"),
+        "{why}"
+    );
+    let limits = world.held_limits("a/one");
+    assert_eq!((limits.jetstream.disk_storage, limits.conn), (60 * MI, 7));
+    assert!(limits.tiered_limits.is_empty());
+}
+
+#[test]
+fn memory_storage_is_reserved_in_memory_and_on_the_volumes() {
+    let world = world();
+    let refusal = |file: &str, memory: &str| {
+        let spec = format!("jetstreamLimits: {{fileStore: {file}, memoryStore: {memory}}}");
+        world.storage_refusal("a/one", &spec)
+    };
+    assert!(refusal("1Mi", "21Mi").is_some_and(|why| why.contains("only 20Mi")));
+    assert!(refusal("81Mi", "20Mi").is_some_and(|why| why.contains("only 100Mi")));
+    assert_eq!(refusal("80Mi", "20Mi"), None);
+}
+
+#[test]
+fn an_overcommitted_cluster_keeps_serving_its_accounts() {
+    let world = world();
+    let accounts = ["a/one", "b/two"];
+    let documents = accounts.map(|id| document("Account", id, &files("1Gi")));
+    assert!(world.pass(&read(&documents.concat())).is_synced());
+    for loses_volumes in [false, true] {
+        if loses_volumes {
+            world.broker.lose_claims();
+        }
+        for account in accounts {
+            assert_eq!(world.storage_refusal(account, &files("1Gi")), None);
+            assert_eq!(world.held_limits(account).jetstream.disk_storage, 1024 * MI);
+        }
+    }
+    assert_eq!(world.storage_refusal("a/one", &files("512Mi")), None);
+    assert!(world.storage_refusal("c/three", &files("1Mi")).is_some());
+    assert_eq!(world.storage_refusal("c/three", ""), None);
+}
+
+#[test]
+fn a_lower_limit_does_not_free_what_is_still_stored() {
+    let world = World::new();
+    world.broker.set_capacity(100, 0);
+    assert_eq!(world.storage_refusal("a/one", &files("100")), None);
+    // Every account of the fake broker stores five bytes.
+    assert_eq!(world.storage_refusal("a/one", &files("1")), None);
+    assert!(world.storage_refusal("b/two", &files("96")).is_some());
+    assert_eq!(world.storage_refusal("b/two", &files("95")), None);
+}
+
+#[test]
+fn a_broker_that_is_down_still_counts() {
+    let world = world();
+    for (size, fits) in [("301Mi", false), ("300Mi", true)] {
+        let mut cluster = cluster("a/one", &files(size));
+        cluster.brokers = 3;
+        assert_eq!(world.reserve(&cluster).is_synced(), fits, "{size}");
+    }
+}
+
+#[test]
+fn only_what_a_namespace_quota_grants_is_reserved() {
+    let world = world();
+    let mut cluster = cluster("a/one", &files("1Gi"));
+    let quota = serde_json::json!({"namespace": "a", "fileStore": "30Mi"});
+    cluster.quota = serde_json::from_value(quota).expect("a quota");
+    assert_eq!(reason(&world.reserve(&cluster)), "QuotaExceeded");
+    assert_eq!(world.held_limits("a/one").jetstream.disk_storage, 30 * MI);
+    assert_eq!(world.storage_refusal("b/two", &files("70Mi")), None);
+}
+
+#[test]
+fn an_unknown_capacity_delays_only_the_increase() {
+    let world = world();
+    assert_eq!(world.storage_refusal("a/one", &files("10Mi")), None);
+    world.broker.set_capacity(0, 0);
+    let spec = files("20Mi") + ", revokeIssuedBefore: '2027-01-01T00:00:00Z'";
+    assert!(world.reserve(&cluster("a/one", &spec)).retry);
+    assert_eq!(world.held_limits("a/one").jetstream.disk_storage, 10 * MI);
+    assert!(world.served("a/one").is_revoked("any", 1));
+}
