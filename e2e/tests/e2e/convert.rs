@@ -182,7 +182,7 @@ fn chart_values_become_a_cluster_with_the_same_logins() {
     let converted = convert(VALUES, &[]);
     let login = |name: &str, secret: &str, key: &str| json!({"username": name, "passwordSecretRef": {"name": secret, "key": key}, "userRef": {"name": format!("shop-{name}")}});
     let cluster = json!({
-        "replicas": 3, "storage": {"size": "20Gi", "className": "fast"}, "jetstream": {"memoryStore": "256Mi"},
+        "replicas": 3, "storage": {"size": "20Gi", "className": "fast"}, "jetstream": {"memoryStore": "256Mi"}, "overcommitStorage": true,
         "listeners": {"client": {"noAdvertise": true}, "websocket": {"tls": {"secretName": "websocket-tls"}}, "leafnode": {}},
         "limits": {"maxPayload": "2Mi", "writeDeadline": "5s"}, "configOverrides": {"ping_max": 3},
         "resources": {"requests": {"cpu": "0.5", "memory": "1Gi"}, "limits": {"memory": 0}}, "nodeSelector": {"ssd": "on"}, "podTemplate": {"onePerNode": true},

@@ -142,6 +142,10 @@ pub fn convert(
         file: of_cluster(&["/jetstream/fileStore", "/storage/size"], 10 << 30),
         memory: of_cluster(&["/jetstream/memoryStore"], 1 << 30),
     };
+    if has_jetstream {
+        // The source's accounts share the store, and each one without a limit gets all of it.
+        spec["overcommitStorage"] = true.into();
+    }
     let logins = accounts::convert(
         &mut values,
         name,
