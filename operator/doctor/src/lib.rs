@@ -10,6 +10,7 @@ mod finding;
 mod observation;
 mod remedies;
 mod resources;
+mod safeguards;
 mod streams;
 #[cfg(test)]
 mod tests;
@@ -25,7 +26,8 @@ pub use check::{Check, Severity};
 pub use consumers::of_consumer;
 pub use finding::{Diagnosis, Finding};
 pub use observation::{
-    CrashLoop, Listing, Observation, Resource, SAMPLE_INTERVAL, Sample, Unreachable,
+    Alerts, CrashLoop, Listing, Observation, Resource, SAMPLE_INTERVAL, Safeguards, Sample,
+    Unreachable,
 };
 pub use streams::of_stream;
 
@@ -38,6 +40,7 @@ pub fn diagnose(observation: &Observation) -> Diagnosis {
     all.extend(consumers::examine(observation));
     all.extend(accounts::examine(observation));
     all.extend(resources::examine(observation));
+    all.extend(safeguards::examine(observation));
 
     remedies::refine(observation, &mut all);
     // Sort and remove duplicates, because every broker reports the problems of the whole cluster.

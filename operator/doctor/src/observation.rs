@@ -18,6 +18,8 @@ pub struct Observation {
     pub crash_loops: Vec<CrashLoop>,
     pub listing: Listing,
     pub resources: Vec<Resource>,
+    /// Only a Cluster has them.
+    pub safeguards: Option<Safeguards>,
     pub lacks_operator: bool,
     /// The watched namespaces that the operator does not reconcile, each with the cause.
     pub unreconciled: BTreeMap<String, String>,
@@ -81,6 +83,28 @@ pub struct Resource {
     pub namespace: String,
     pub name: String,
     pub status: Value,
+}
+
+/// What the owner of a Cluster has set up around it.
+#[derive(Clone, Debug)]
+pub struct Safeguards {
+    pub namespace: String,
+    pub cluster: String,
+    /// The specs of the ScheduledBackups in that namespace. `None` if they cannot be listed.
+    pub schedules: Option<Vec<Value>>,
+    pub alerts: Alerts,
+}
+
+/// What the PrometheusRules of all namespaces show.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Alerts {
+    /// One of them has an alert on Weir's metrics.
+    Defined,
+    Undefined,
+    /// Kubernetes does not have the kind.
+    KindAbsent,
+    /// The request was refused or has failed.
+    Unlisted,
 }
 
 impl Observation {

@@ -83,7 +83,7 @@ fn id(resource: &Resource) -> String {
     format!("{}/{}/{}", resource.kind, resource.namespace, resource.name)
 }
 
-fn condition<'a>(resource: &'a Resource, type_: &str, status: &str) -> Option<&'a Value> {
+pub fn condition<'a>(resource: &'a Resource, type_: &str, status: &str) -> Option<&'a Value> {
     items(&resource.status["conditions"]).find(|it| it["type"] == type_ && it["status"] == status)
 }
 

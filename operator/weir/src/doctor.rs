@@ -7,6 +7,7 @@ mod monitor;
 mod operator;
 mod pods;
 mod resources;
+mod safeguards;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

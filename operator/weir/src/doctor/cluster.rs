@@ -13,7 +13,7 @@ use kube::{Api, Client, ResourceExt as _};
 
 use super::bundle::{of_broker, without_traces};
 use super::pods::{self, in_time};
-use super::{Evidence, Options, monitor, operator, resources};
+use super::{Evidence, Options, monitor, operator, resources, safeguards};
 use crate::kubernetes::{self, BROKER_PODS};
 
 const MONITOR_PORT: u16 = 8222;
@@ -38,10 +38,11 @@ pub async fn gather(options: &Options) -> anyhow::Result<Evidence> {
     ))
     .await?;
     let name = cluster.name_any();
-    let (brokers, (found, unseen), operator) = tokio::join!(
+    let (brokers, (found, unseen), operator, safeguards) = tokio::join!(
         brokers(options, &client, namespace, &name, cluster.spec.hibernated),
         resources::list(&client, namespace, &name),
         operator::examine(options, &client),
+        safeguards::find(&client, namespace, &name),
     );
     let mut evidence = brokers.unwrap_or_else(|error| {
         let mut evidence = Evidence::default();
@@ -73,6 +74,7 @@ pub async fn gather(options: &Options) -> anyhow::Result<Evidence> {
             status: it.status,
         });
     }
+    observation.safeguards = Some(safeguards);
     observation.lacks_operator = operator.observation.lacks_operator;
     observation.unreconciled = operator.observation.unreconciled;
     observation.unseen.extend(operator.observation.unseen);
