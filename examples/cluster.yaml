@@ -11,8 +11,6 @@ spec:
   # Replicas spread over zones by themselves. A broker in zone eu-1 has the tag zone:eu-1, for a stream's placement.
   # For TLS with the Cluster's own CA:
   # listeners: {client: {tls: {managed: true}}}
-  # In production, with at least three nodes:
-  # podTemplate: {onePerNode: true}
   resources:
     requests:
       cpu: 100m

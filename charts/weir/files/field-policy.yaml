@@ -23,6 +23,8 @@ groups:
     pod:
       - image
       - imagePullSecrets
+      # Pod anti-affinity can keep the pods of other namespaces off a node.
+      - podTemplate.affinity
       - podTemplate.env
       - podTemplate.envFrom
       - podTemplate.volumes

@@ -215,18 +215,26 @@ fn overlay<T: Serialize + DeserializeOwned>(base: &mut T, over: &T) {
     }
 }
 
-fn list<T: Serialize + DeserializeOwned>(field: &str, given: &[Object]) -> Result<Vec<T>, String> {
+/// Parses a list of `podTemplate`.
+pub fn list<T: Serialize + DeserializeOwned>(
+    field: &str,
+    given: &[Object],
+) -> Result<Vec<T>, String> {
     let items = given.iter().enumerate();
     items
-        .map(|(index, item)| typed(&format!("{field}[{index}]"), item))
+        .map(|(index, item)| typed(&format!("podTemplate.{field}[{index}]"), item))
         .collect()
 }
 
-fn optional<T>(field: &str, given: Option<&Object>) -> Result<T, String>
+/// Parses an optional field of `podTemplate`.
+pub fn optional<T>(field: &str, given: Option<&Object>) -> Result<T, String>
 where
     T: Serialize + DeserializeOwned + Default,
 {
-    given.map_or_else(|| Ok(T::default()), |given| typed(field, given))
+    given.map_or_else(
+        || Ok(T::default()),
+        |given| typed(&format!("podTemplate.{field}"), given),
+    )
 }
 
 /// Parses an object strictly. Kubernetes' types skip unknown fields, so a typo is detected as a field that a round trip drops.
@@ -236,10 +244,10 @@ fn typed<T: Serialize + DeserializeOwned>(field: &str, given: &Object) -> Result
     let typed: T = from_json(&given).map_err(|error| {
         let error = error.to_string();
         let cause = error.split(" at line ").next().unwrap_or_default();
-        format!("podTemplate.{field}: {cause}")
+        format!("{field}: {cause}")
     })?;
     match dropped(&given, &json!(typed)) {
-        Some(path) => Err(format!("podTemplate.{field}{path}: unknown field")),
+        Some(path) => Err(format!("{field}{path}: unknown field")),
         None => Ok(typed),
     }
 }

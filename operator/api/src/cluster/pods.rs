@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::container::Resources;
-use crate::pod::PodExtensions;
+use crate::pod::{Object, PodExtensions};
 use crate::{Quantity, quantity};
 
 const DEFAULT_VOLUME: Quantity = Quantity::from_bytes(10 << 30);
@@ -118,14 +118,23 @@ pub struct PodTemplate {
     /// Node affinity of broker pods, for rules that `nodeSelector` cannot express.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_affinity: Option<NodeAffinity>,
-    /// Never schedule two brokers on the same node (required pod anti-affinity). Default: anti-affinity is only
-    /// preferred.
+    /// Affinity of broker pods, as in a Pod. Its pod anti-affinity is added to the rule that keeps brokers on different
+    /// nodes. Set node affinity either here or in `nodeAffinity`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub affinity: Option<Object>,
+    /// Never schedule two brokers on the same node, even if one then stays Pending. Default: brokers prefer
+    /// different nodes, and share one if they must.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub one_per_node: bool,
     /// Topology keys (node labels) to spread brokers across. Default: `topology.kubernetes.io/zone`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 4), inner(length(min = 1, max = 317)))]
     pub spread_over: Option<Vec<String>>,
+    /// Topology spread constraints, as in a Pod. One without a `labelSelector` selects this Cluster's brokers. Each
+    /// replaces the preference of `spreadOver` for its `topologyKey`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 8))]
+    pub topology_spread_constraints: Vec<Object>,
     /// Annotations of the ServiceAccount that the operator creates, such as `eks.amazonaws.com/role-arn`. A change
     /// restarts the brokers. Not with `serviceAccountName`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

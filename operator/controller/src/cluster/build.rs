@@ -5,6 +5,7 @@ mod disruption_budget;
 mod issued;
 mod metadata;
 mod network_policy;
+mod placement;
 mod service_account;
 mod services;
 mod stateful_set;

@@ -78,6 +78,7 @@ fn may_correct(pod: &Pod, trouble: Option<&Trouble>, old: &PodSpec, new: &PodSpe
             old.node_selector != new.node_selector
                 || old.tolerations != new.tolerations
                 || old.affinity != new.affinity
+                || old.topology_spread_constraints != new.topology_spread_constraints
                 || why.contains(INSUFFICIENT) && resources(old) != resources(new)
         }
         Some(Trouble::CannotStart(_)) => start(old) != start(new) || image(old) != image(new),
@@ -107,9 +108,10 @@ mod tests {
         let image = json!({"containers": [{"name": "broker", "image": "new"}]});
         let memory = json!({"containers": [{"name": "broker", "resources": {"requests": {"memory": "1Gi"}}}]});
         let selector = json!({"containers": [{"name": "broker"}], "nodeSelector": {"a": "b"}});
+        let spread = json!({"containers": [{"name": "broker"}], "topologySpreadConstraints": [{"maxSkew": 2}]});
         let full = "3 Insufficient memory";
         let drained = "1 node(s) were unschedulable, 2 Insufficient memory";
-        let table: [(Value, &Value, bool); 11] = [
+        let table: [(Value, &Value, bool); 12] = [
             (waits("ContainerCreating", 0), &image, false),
             (waits("ImagePullBackOff", 0), &image, true),
             (waits("ImagePullBackOff", 0), &memory, false),
@@ -119,6 +121,7 @@ mod tests {
             (unplaced(full), &memory, true),
             (unplaced(full), &image, false),
             (unplaced("3 node(s) didn't match"), &selector, true),
+            (unplaced("3 node(s) didn't match"), &spread, true),
             (unplaced(drained), &memory, false),
             (unplaced(drained), &selector, false),
         ];

@@ -2,18 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use api::cluster::PodTemplate;
 use api::container::PullPolicy;
 use k8s_openapi::api::apps::v1::{
     StatefulSet, StatefulSetPersistentVolumeClaimRetentionPolicy, StatefulSetSpec,
     StatefulSetUpdateStrategy,
 };
 use k8s_openapi::api::core::v1::{
-    Affinity, Container, ContainerPort, EnvVar, EnvVarSource, KeyToPath, Lifecycle,
-    LifecycleHandler, ObjectFieldSelector, PersistentVolumeClaim, PersistentVolumeClaimSpec,
-    PodAffinityTerm, PodAntiAffinity, PodSpec, PodTemplateSpec, SecretVolumeSource, SleepAction,
-    TopologySpreadConstraint, Volume, VolumeMount, VolumeResourceRequirements,
-    WeightedPodAffinityTerm,
+    Container, ContainerPort, EnvVar, EnvVarSource, KeyToPath, Lifecycle, LifecycleHandler,
+    ObjectFieldSelector, PersistentVolumeClaim, PersistentVolumeClaimSpec, PodSpec,
+    PodTemplateSpec, SecretVolumeSource, SleepAction, Volume, VolumeMount,
+    VolumeResourceRequirements,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
@@ -21,7 +19,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use super::super::certificates::Listener;
 use super::super::scale::SERVERS_ANNOTATION;
 use super::super::validate::{ValidCluster, ValidPool};
-use super::{metadata, volume_id};
+use super::{metadata, placement, volume_id};
 use crate::difference::hash;
 use crate::names;
 use crate::pod::{self, port, probe};
@@ -31,7 +29,6 @@ const IDENTITY_ANNOTATION: &str = "weir.dev/service-account";
 const GRACE_PERIOD_S: u16 = 60;
 /// The preStop delay, during which new connections stop arriving before the server is signalled.
 const PRE_STOP_S: i64 = 2;
-const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 
 pub fn stateful_set(cluster: &ValidCluster, pool: &ValidPool, servers: u16) -> StatefulSet {
     let labels = names::pool_selector(&cluster.name, &pool.name);
@@ -114,6 +111,7 @@ pub fn template(cluster: &ValidCluster, pool: &ValidPool) -> PodTemplateSpec {
     }
     let mut pod = pod(cluster, pool);
     // `check_extensions` has already reported any error.
+    placement::apply(cluster, &mut pod).ok();
     cluster.extensions.apply(&mut pod).ok();
     PodTemplateSpec {
         metadata: Some(ObjectMeta {
@@ -125,7 +123,7 @@ pub fn template(cluster: &ValidCluster, pool: &ValidPool) -> PodTemplateSpec {
     }
 }
 
-/// Fails if `podTemplate` uses a name or path that the operator also uses.
+/// Fails if `podTemplate` has invalid scheduling rules, or uses a name or path that the operator also uses.
 pub fn check_extensions(cluster: &ValidCluster) -> Result<(), String> {
     let Some(pool) = cluster.pools.first() else {
         return Ok(());
@@ -136,10 +134,11 @@ pub fn check_extensions(cluster: &ValidCluster) -> Result<(), String> {
         name: names::DATA_VOLUME.to_owned(),
         ..Volume::default()
     });
+    placement::apply(cluster, &mut pod)?;
     cluster.extensions.apply(&mut pod)
 }
 
-/// A broker's pod without the user's extensions.
+/// A broker's pod without its placement and the user's extensions.
 fn pod(cluster: &ValidCluster, pool: &ValidPool) -> PodSpec {
     let more = cluster.spec.pod_template.clone().unwrap_or_default();
     let grace = more
@@ -154,8 +153,6 @@ fn pod(cluster: &ValidCluster, pool: &ValidPool) -> PodSpec {
         termination_grace_period_seconds: Some(i64::from(grace)),
         node_selector: Some(pool.node_selector.clone()).filter(|labels| !labels.is_empty()),
         tolerations: some(pool.tolerations.clone()),
-        affinity: Some(apart(cluster, &more)),
-        topology_spread_constraints: some(spread(cluster, &more)),
         security_context: Some(cluster.pod_defaults.security_context()),
         containers: vec![container(cluster, pool)],
         volumes: Some(volumes(cluster)),
@@ -302,58 +299,6 @@ fn mounts(cluster: &ValidCluster) -> Vec<VolumeMount> {
         ..VolumeMount::default()
     });
     std::iter::once(data).chain(secrets).collect()
-}
-
-/// Keeps the servers of the whole cluster on different nodes, and applies the user's node affinity.
-fn apart(cluster: &ValidCluster, more: &PodTemplate) -> Affinity {
-    let term = PodAffinityTerm {
-        topology_key: HOSTNAME_LABEL.to_owned(),
-        label_selector: Some(all_servers(cluster)),
-        ..PodAffinityTerm::default()
-    };
-    let anti_affinity = match more.one_per_node {
-        true => PodAntiAffinity {
-            required_during_scheduling_ignored_during_execution: Some(vec![term]),
-            ..PodAntiAffinity::default()
-        },
-        false => PodAntiAffinity {
-            preferred_during_scheduling_ignored_during_execution: Some(vec![
-                WeightedPodAffinityTerm {
-                    weight: 100,
-                    pod_affinity_term: term,
-                },
-            ]),
-            ..PodAntiAffinity::default()
-        },
-    };
-    Affinity {
-        node_affinity: more.node_affinity.clone(),
-        pod_anti_affinity: Some(anti_affinity),
-        ..Affinity::default()
-    }
-}
-
-/// Spreads servers of the whole cluster over zones.
-fn spread(cluster: &ValidCluster, more: &PodTemplate) -> Vec<TopologySpreadConstraint> {
-    let default = vec![names::ZONE_LABEL.to_owned()];
-    let labels = more.spread_over.clone().unwrap_or(default);
-    labels
-        .into_iter()
-        .map(|label| TopologySpreadConstraint {
-            max_skew: 1,
-            topology_key: label,
-            when_unsatisfiable: "ScheduleAnyway".to_owned(),
-            label_selector: Some(all_servers(cluster)),
-            ..TopologySpreadConstraint::default()
-        })
-        .collect()
-}
-
-fn all_servers(cluster: &ValidCluster) -> LabelSelector {
-    LabelSelector {
-        match_labels: Some(names::selector(&cluster.name)),
-        ..LabelSelector::default()
-    }
 }
 
 fn some<T>(items: Vec<T>) -> Option<Vec<T>> {

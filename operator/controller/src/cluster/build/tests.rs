@@ -5,6 +5,7 @@ mod certificates;
 mod config;
 mod listeners;
 mod mqtt;
+mod placement;
 mod platform;
 
 use std::collections::BTreeMap;

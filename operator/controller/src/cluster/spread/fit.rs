@@ -1,8 +1,8 @@
 //! Whether the scheduler could put a pod with its volume on a node, ignoring free capacity. No I/O.
 
 use k8s_openapi::api::core::v1::{
-    Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume, Pod, Taint,
-    Toleration,
+    Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume, Pod, PodSpec,
+    Taint, Toleration,
 };
 use kube::ResourceExt;
 
@@ -36,12 +36,27 @@ pub fn fits(pod: &Pod, volume: &PersistentVolume, node: &Node) -> bool {
     let is_host_path = volume.is_some_and(|spec| spec.host_path.is_some());
     is_ready
         && !is_host_path
+        && !depends_on_other_pods(pod)
         && labels.all(|(key, value)| node.labels().get(key) == Some(value))
         && taints.all(|taint| is_tolerated(taint, tolerations))
         && of_pod
             .into_iter()
             .chain(of_volume)
             .all(|selector| selects(selector, node))
+}
+
+/// Whether the pod requires something of other pods' places. That is not evaluated here, and a restart could leave it Pending.
+fn depends_on_other_pods(pod: &PodSpec) -> bool {
+    let affinity = pod.affinity.clone().unwrap_or_default();
+    let together = affinity.pod_affinity.unwrap_or_default();
+    let apart = affinity.pod_anti_affinity.unwrap_or_default();
+    let required = [
+        together.required_during_scheduling_ignored_during_execution,
+        apart.required_during_scheduling_ignored_during_execution,
+    ];
+    let mut constraints = pod.topology_spread_constraints.iter().flatten();
+    required.iter().flatten().any(|terms| !terms.is_empty())
+        || constraints.any(|it| it.when_unsatisfiable == "DoNotSchedule")
 }
 
 fn is_tolerated(taint: &Taint, tolerations: &[Toleration]) -> bool {
@@ -128,5 +143,21 @@ mod tests {
         assert!(!suits(any(), any(), tainted.clone(), "True"));
         let tolerant = json!({"tolerations": [{"key": "gpu", "operator": "Exists"}]});
         assert!(suits(tolerant, any(), tainted, "True"));
+    }
+
+    #[test]
+    fn a_pod_with_requirements_on_other_pods_is_not_moved() {
+        let spread =
+            |when: &str| json!({"topologySpreadConstraints": [{"whenUnsatisfiable": when}]});
+        let required =
+            json!({"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "zone"}]});
+        for (pod, expected) in [
+            (spread("ScheduleAnyway"), true),
+            (spread("DoNotSchedule"), false),
+            (json!({"affinity": {"podAffinity": required}}), false),
+            (json!({"affinity": {"podAntiAffinity": required}}), false),
+        ] {
+            assert_eq!(suits(pod, json!({}), json!({}), "True"), expected);
+        }
     }
 }

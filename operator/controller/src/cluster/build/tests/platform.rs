@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::*;
 use crate::cluster::claim_settings::{self, Obsolete};
 
-fn validated(spec: &str, found: &Found) -> Result<ValidCluster, Invalid> {
+pub(super) fn validated(spec: &str, found: &Found) -> Result<ValidCluster, Invalid> {
     let mut cluster = fixture("minimal");
     cluster.spec = serde_yaml::from_str(spec).expect("a spec");
     validate(&cluster, found, IMAGE)
@@ -15,7 +15,7 @@ fn objects(spec: &str, found: &Found) -> super::super::Objects {
     build(&validated(spec, found).expect("it is valid"), &Sizes::new()).objects
 }
 
-fn pod(spec: &str, found: &Found) -> Value {
+pub(super) fn pod(spec: &str, found: &Found) -> Value {
     json!(objects(spec, found).stateful_sets[0])["spec"]["template"]["spec"].take()
 }
 
