@@ -134,7 +134,7 @@ reasons! {
         Reloading: "A broker has not loaded the current configuration yet.";
         ReloadRefused: "A change cannot be reloaded, so the broker will be restarted.";
         Removing: "An evacuated broker is leaving the cluster.";
-        ReplacingClaims: "Unbound PVCs with another StorageClass are being replaced.";
+        ReplacingClaims: "Unbound PVCs with another StorageClass or claim template are being replaced.";
         Respreading: "A broker is restarted to move to a free node.";
         Restarting: "A rolling update is under way.";
         RestartingServer: "A broker is being restarted.";

@@ -25,6 +25,7 @@ mod build;
 mod catching_up;
 pub(crate) mod certificates;
 mod claim_settings;
+mod claim_template;
 mod client_ca;
 mod config_files;
 mod config_sync;
@@ -285,7 +286,7 @@ impl Pass<'_> {
         let actions = Actions::new(self.context, self.cluster, valid, &self.found.roots);
         if let Some(obsolete) = claim_settings::obsolete(&valid.pools, &self.found) {
             actions.delete_obsolete(&obsolete).await?;
-            let message = "replacing unbound PVCs that have another StorageClass";
+            let message = "replacing unbound PVCs that have another StorageClass or claim template";
             let status = status::waiting(self.cluster, Reason::ReplacingClaims, message, self.now);
             report(self.cluster, self.context, status).await?;
             return Ok(Action::requeue(WORKING));

@@ -238,7 +238,7 @@ where
 }
 
 /// Parses an object strictly. Kubernetes' types skip unknown fields, so a typo is detected as a field that a round trip drops.
-fn typed<T: Serialize + DeserializeOwned>(field: &str, given: &Object) -> Result<T, String> {
+pub fn typed<T: Serialize + DeserializeOwned>(field: &str, given: &Object) -> Result<T, String> {
     let mut given = json!(given);
     quote_quantities(&mut given);
     let typed: T = from_json(&given).map_err(|error| {

@@ -69,6 +69,10 @@ pub struct Storage {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
     pub annotations: BTreeMap<String, String>,
+    /// More of the PVCs, as in a StatefulSet: `metadata.labels`, `spec.accessModes`, `spec.selector` and
+    /// `spec.volumeAttributesClassName`. Immutable once a volume is bound.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume_claim_template: Option<Object>,
     /// PVC retention policy.
     #[serde(default)]
     pub retention: VolumeRetention,
@@ -191,6 +195,7 @@ impl Default for Storage {
             size: DEFAULT_VOLUME,
             class_name: None,
             annotations: BTreeMap::new(),
+            volume_claim_template: None,
             retention: VolumeRetention::default(),
         }
     }

@@ -1,4 +1,4 @@
-//! A pool's StorageClass and PVC annotations. Changing them takes extra steps, because a StatefulSet's claim
+//! A pool's StorageClass, PVC annotations and `volumeClaimTemplate`. Changing them takes extra steps, because a StatefulSet's claim
 //! template is immutable. No I/O.
 
 use std::collections::BTreeMap;
@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
 use serde_json::{Map, Value};
 
+use super::claim_template::{self, REVISION_ANNOTATION};
 use super::dereference::Found;
 use super::validate::ValidPool;
 use crate::names;
@@ -31,7 +32,7 @@ const ARGO_OPTIONS: [(&str, &[&str]); 2] = [
     ("argocd.argoproj.io/compare-options", &["IgnoreExtraneous"]),
 ];
 
-/// An object that must be deleted before a pool can use another StorageClass.
+/// An object that must be deleted before a pool can use another StorageClass or claim template.
 #[derive(Debug, PartialEq)]
 pub enum Obsolete<'a> {
     StatefulSet(&'a str),
@@ -39,17 +40,25 @@ pub enum Obsolete<'a> {
     Claim(&'a PersistentVolumeClaim),
 }
 
-/// Fails for reserved annotations, and for a new StorageClass of a pool that has volumes.
+/// Fails for reserved annotations, an invalid claim template, and a new StorageClass or claim template of a pool that has volumes.
 pub fn check(pools: &[ValidPool], found: &Found) -> Result<(), String> {
     for pool in pools {
         let is_reserved = |key: &&String| RESERVED_PREFIXES.iter().any(|one| key.starts_with(one));
         if let Some(key) = pool.storage.annotations.keys().find(is_reserved) {
             return Err(format!("storage.annotations: {key} is reserved; remove it"));
         }
+        claim_template::parse(&pool.storage)?;
         let template = found.claim_template(&pool.stateful_set);
         if let Some(template) = template.filter(|template| differs(pool, template))
             && claims(pool, found).any(is_bound)
         {
+            if class(template) == pool.storage.class_name.as_deref() {
+                return Err(format!(
+                    "pool {} already has volumes, so storage.volumeClaimTemplate cannot change; restore it, or add a pool \
+                     with the new one",
+                    pool.name
+                ));
+            }
             return Err(format!(
                 "pool {} already has volumes, so storage.className must be {}; restore it",
                 pool.name,
@@ -90,7 +99,13 @@ pub fn template_annotations(
 ) -> Option<BTreeMap<String, String>> {
     match found.claim_template(stateful_set) {
         Some(template) => template.metadata.annotations.clone(),
-        None => Some(annotations(storage)),
+        None => {
+            let mut all = annotations(storage);
+            if let Some(revision) = claim_template::revision(storage) {
+                all.insert(REVISION_ANNOTATION.to_owned(), revision);
+            }
+            Some(all)
+        }
     }
 }
 
@@ -147,7 +162,9 @@ fn class(claim: &PersistentVolumeClaim) -> Option<&str> {
 }
 
 fn differs(pool: &ValidPool, claim: &PersistentVolumeClaim) -> bool {
+    let revision = claim_template::revision(&pool.storage);
     class(claim) != pool.storage.class_name.as_deref()
+        || claim.annotations().get(REVISION_ANNOTATION) != revision.as_ref()
 }
 
 pub fn is_bound(claim: &PersistentVolumeClaim) -> bool {
@@ -161,5 +178,6 @@ pub fn is_bound(claim: &PersistentVolumeClaim) -> bool {
 fn is_blank(claim: &PersistentVolumeClaim) -> bool {
     let spec = claim.spec.clone().unwrap_or_default();
     let has_source = spec.data_source.is_some() || spec.data_source_ref.is_some();
-    !is_bound(claim) && !has_source && spec.selector.is_none()
+    let is_from_template = claim.annotations().contains_key(REVISION_ANNOTATION);
+    !is_bound(claim) && !has_source && (spec.selector.is_none() || is_from_template)
 }

@@ -17,6 +17,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 
 use super::super::certificates::Listener;
+use super::super::claim_template;
 use super::super::scale::SERVERS_ANNOTATION;
 use super::super::validate::{ValidCluster, ValidPool};
 use super::{metadata, placement, volume_id};
@@ -76,15 +77,23 @@ fn retention() -> StatefulSetPersistentVolumeClaimRetentionPolicy {
 
 fn claim(cluster: &ValidCluster, pool: &ValidPool) -> PersistentVolumeClaim {
     let size = Quantity(pool.template_size.clone());
+    // `claim_settings::check` has already reported any error.
+    let given = claim_template::parse(&pool.storage).unwrap_or_default();
+    let mut labels = given.metadata.labels.unwrap_or_default();
+    labels.extend(names::pool_selector(&cluster.name, &pool.name));
+    let spec = given.spec.unwrap_or_default();
+    let access_modes = spec.access_modes.and_then(some);
     PersistentVolumeClaim {
         metadata: ObjectMeta {
             name: Some(names::DATA_VOLUME.to_owned()),
-            labels: Some(names::pool_selector(&cluster.name, &pool.name)),
+            labels: Some(labels),
             annotations: pool.template_annotations.clone(),
             ..ObjectMeta::default()
         },
         spec: Some(PersistentVolumeClaimSpec {
-            access_modes: Some(vec!["ReadWriteOnce".to_owned()]),
+            access_modes: access_modes.or_else(|| Some(vec!["ReadWriteOnce".to_owned()])),
+            selector: spec.selector,
+            volume_attributes_class_name: spec.volume_attributes_class_name,
             storage_class_name: pool.storage.class_name.clone(),
             resources: Some(VolumeResourceRequirements {
                 requests: Some(BTreeMap::from([("storage".to_owned(), size)])),

@@ -266,6 +266,72 @@ fn a_new_storage_class_replaces_only_what_holds_no_data() {
     }
 }
 
+const CLAIM_TEMPLATE: &str = "storage:
+  volumeClaimTemplate:
+    metadata: {labels: {team: shop, app.kubernetes.io/name: other}}
+    spec: {accessModes: [ReadWriteOncePod], selector: {matchLabels: {disk: fast}}, volumeAttributesClassName: gold}";
+
+#[test]
+fn the_claim_template_extends_the_claims() {
+    let found = running(CLAIM_TEMPLATE);
+    let claim = json!(found.claim_template("shop"));
+    assert_eq!(claim["metadata"]["labels"]["team"], "shop");
+    assert_eq!(
+        claim["metadata"]["labels"]["app.kubernetes.io/name"],
+        "weir"
+    );
+    let expected = json!({
+        "accessModes": ["ReadWriteOncePod"],
+        "selector": {"matchLabels": {"disk": "fast"}},
+        "volumeAttributesClassName": "gold",
+        "resources": {"requests": {"storage": "10Gi"}},
+    });
+    assert_eq!(claim["spec"], expected);
+    for (template, expected) in [
+        ("spec: {storageClassName: a}", "use storage.className"),
+        ("spec: {dataSource: {name: a}}", "its own data"),
+        ("spec: {volumeMode: Block}", "writable file system"),
+        (
+            "spec: {selector: {labels: {}}}",
+            "spec.selector.labels: unknown field",
+        ),
+        ("metadata: {labels: {weir.dev/pool: a}}", "reserved"),
+    ] {
+        let spec = format!("storage: {{volumeClaimTemplate: {{{template}}}}}");
+        let message = validated(&spec, &found).expect_err(template).to_string();
+        assert!(message.contains(expected), "{message}");
+    }
+}
+
+#[test]
+fn the_claim_template_changes_only_until_a_volume_is_bound() {
+    for (old, new) in [("{}", CLAIM_TEMPLATE), (CLAIM_TEMPLATE, "{}")] {
+        let mut found = running(old);
+        let template = json!(found.claim_template("shop"));
+        let annotations = &template["metadata"]["annotations"];
+        add_claim(
+            &mut found,
+            annotations.clone(),
+            json!({"volumeName": "pv-1"}),
+        );
+        let unchanged = validated(old, &found).expect("it is valid");
+        assert_eq!(claim_settings::obsolete(&unchanged.pools, &found), None);
+        let message = validated(new, &found).expect_err(new).to_string();
+        assert!(
+            message.contains("volumeClaimTemplate cannot change"),
+            "{message}"
+        );
+
+        add_claim(&mut found, annotations.clone(), template["spec"].clone());
+        let changed = validated(new, &found).expect("it is valid");
+        let next = claim_settings::obsolete(&changed.pools, &found);
+        assert_eq!(next, Some(Obsolete::StatefulSet("shop")));
+        found.stateful_sets.clear();
+        let next = claim_settings::obsolete(&changed.pools, &found);
+        assert!(matches!(next, Some(Obsolete::Claim(_))));
+    }
+}
+
 #[test]
 fn argo_cd_prunes_no_claim_although_the_template_predates_that() {
     const OPTIONS: &str = "argocd.argoproj.io/sync-options";
