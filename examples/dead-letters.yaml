@@ -27,6 +27,11 @@ spec:
   subjects: ["invoices.>"]
   retention: Workqueue
   replicas: 3
+  limits:
+    maxBytes: 64Mi
+  # A full queue refuses new jobs instead of dropping old ones.
+  discard:
+    policy: New
 ---
 apiVersion: weir.dev/v1
 kind: Stream

@@ -70,6 +70,8 @@ spec:
     name: retail
   name: ALL_SALES
   replicas: 3
+  limits:
+    maxAge: 30d
   sources:
   - name: SALES
     domain: store-1
@@ -84,3 +86,5 @@ spec:
   name: PAYMENTS
   subjects: ["payments.>"]
   replicas: 3
+  limits:
+    maxAge: 30d

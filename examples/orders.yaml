@@ -61,7 +61,6 @@ spec:
   ack:
     policy: Explicit
     wait: 30s
-    maxDeliver: 5
 ---
 apiVersion: weir.dev/v1
 kind: KVBucket

@@ -50,6 +50,8 @@ spec:
     name: standby-retail
   name: PAYMENTS
   replicas: 3
+  limits:
+    maxAge: 30d
   # To promote it, replace `mirror` with subjects: ["payments.>"].
   mirror:
     name: PAYMENTS
