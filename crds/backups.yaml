@@ -357,6 +357,10 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              confirmedKeys:
+                type: string
+              encrypted:
+                type: boolean
               excludedAccounts:
                 items:
                   type: string
@@ -839,7 +843,7 @@ spec:
               conditions:
                 description: |-
                   Conditions: `Ready` once it has completed, `Reconciling` and `Stalled`. A Cluster's latest Backup in a repository has
-                  `KeysSaved`, which is true while that holds the current credentials and revocations.
+                  `KeysSaved`, which is true if that held the current credentials and revocations at the last check.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -874,6 +878,14 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              confirmedKeys:
+                description: |-
+                  Backup only: the value of its annotation `weir.dev/confirm-keys`, once the repository has all credentials and
+                  revocations from before that was set.
+                type: string
+              encrypted:
+                description: Whether the backup's streams are encrypted, and so cannot have been changed without the passphrase.
+                type: boolean
               excludedAccounts:
                 description: 'Backup only: Accounts that `includeTenants` or the Cluster''s `allowedNamespaces` leaves out, as `NAMESPACE/NAME`; at most 100.'
                 items:

@@ -377,6 +377,10 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              confirmedKeys:
+                type: string
+              encrypted:
+                type: boolean
               excludedAccounts:
                 items:
                   type: string
@@ -883,7 +887,7 @@ spec:
               conditions:
                 description: |-
                   Conditions: `Ready` once it has completed, `Reconciling` and `Stalled`. A Cluster's latest Backup in a repository has
-                  `KeysSaved`, which is true while that holds the current credentials and revocations.
+                  `KeysSaved`, which is true if that held the current credentials and revocations at the last check.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -918,6 +922,14 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              confirmedKeys:
+                description: |-
+                  Backup only: the value of its annotation `weir.dev/confirm-keys`, once the repository has all credentials and
+                  revocations from before that was set.
+                type: string
+              encrypted:
+                description: Whether the backup's streams are encrypted, and so cannot have been changed without the passphrase.
+                type: boolean
               excludedAccounts:
                 description: 'Backup only: Accounts that `includeTenants` or the Cluster''s `allowedNamespaces` leaves out, as `NAMESPACE/NAME`; at most 100.'
                 items:

@@ -1500,6 +1500,8 @@ spec:
                   type: string
                 maxProperties: 32
                 type: object
+              overcommitStorage:
+                type: boolean
               paused:
                 default: false
                 type: boolean
@@ -1513,6 +1515,9 @@ spec:
                 type: object
               podTemplate:
                 properties:
+                  affinity:
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
                   annotations:
                     additionalProperties:
                       type: string
@@ -1687,6 +1692,13 @@ spec:
                     maximum: 3600.0
                     minimum: 10.0
                     type: integer
+                  topologySpreadConstraints:
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
                   volumeMounts:
                     items:
                       type: object
@@ -1769,6 +1781,9 @@ spec:
                           maxLength: 32
                           pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                           type: string
+                        volumeClaimTemplate:
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
                       type: object
                     tags:
                       items:
@@ -1902,6 +1917,9 @@ spec:
                     maxLength: 32
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     type: string
+                  volumeClaimTemplate:
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
                 type: object
               tokenLogin:
                 properties:
@@ -4517,6 +4535,11 @@ spec:
                 description: Node selector of the default pool and of pools that set none.
                 maxProperties: 32
                 type: object
+              overcommitStorage:
+                description: |-
+                  Let the Accounts' storage limits add up to more than the brokers can store, so that one Account can fill the space of
+                  the others. Default: limits are reserved, and an increase that does not fit is refused.
+                type: boolean
               paused:
                 default: false
                 description: Pause reconciliation. Brokers keep running, but no changes are applied.
@@ -4536,6 +4559,12 @@ spec:
               podTemplate:
                 description: Metadata, scheduling, environment, volumes, sidecars, security context and ServiceAccount of broker pods.
                 properties:
+                  affinity:
+                    description: |-
+                      Affinity of broker pods, as in a Pod. Its pod anti-affinity is added to the rule that keeps brokers on different
+                      nodes. Set node affinity either here or in `nodeAffinity`.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
                   annotations:
                     additionalProperties:
                       type: string
@@ -4723,8 +4752,8 @@ spec:
                     type: object
                   onePerNode:
                     description: |-
-                      Never schedule two brokers on the same node (required pod anti-affinity). Default: anti-affinity is only
-                      preferred.
+                      Never schedule two brokers on the same node, even if one then stays Pending. Default: brokers prefer
+                      different nodes, and share one if they must.
                     type: boolean
                   platformIds:
                     description: |-
@@ -4783,6 +4812,16 @@ spec:
                     maximum: 3600.0
                     minimum: 10.0
                     type: integer
+                  topologySpreadConstraints:
+                    description: |-
+                      Topology spread constraints, as in a Pod. One without a `labelSelector` selects this Cluster's brokers. Each
+                      replaces the preference of `spreadOver` for its `topologyKey`.
+                    items:
+                      type: object
+                      x-kubernetes-preserve-unknown-fields: true
+                    maxItems: 8
+                    type: array
+                    x-kubernetes-list-type: atomic
                   volumeMounts:
                     description: Additional volume mounts of the main container, as in a Pod.
                     items:
@@ -4898,6 +4937,12 @@ spec:
                           maxLength: 32
                           pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                           type: string
+                        volumeClaimTemplate:
+                          description: |-
+                            More of the PVCs, as in a StatefulSet: `metadata.labels`, `spec.accessModes`, `spec.selector` and
+                            `spec.volumeAttributesClassName`. Immutable once a volume is bound.
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
                       type: object
                     tags:
                       description: Server tags of the pool's brokers, in addition to `serverTags`.
@@ -5070,6 +5115,12 @@ spec:
                     maxLength: 32
                     pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                     type: string
+                  volumeClaimTemplate:
+                    description: |-
+                      More of the PVCs, as in a StatefulSet: `metadata.labels`, `spec.accessModes`, `spec.selector` and
+                      `spec.volumeAttributesClassName`. Immutable once a volume is bound.
+                    type: object
+                    x-kubernetes-preserve-unknown-fields: true
                 type: object
               tokenLogin:
                 description: 'The issuers whose tokens log in Users with `authMethod: ServiceAccount` or `OIDC`. Changes need no restart. Default: none.'
