@@ -30,19 +30,27 @@ pub struct Attempt<'a> {
     pub now: Timestamp,
 }
 
+/// The inputs of a pass. They are prepared by a call that has returned, because nested they would overflow a debug build's stack.
+struct Prepared {
+    /// It has the spec of `valid`.
+    cluster: Cluster,
+    found: Found,
+    valid: ValidCluster,
+    observed: Observed,
+}
+
 impl Attempt<'_> {
     /// `refusal` is one that is already known.
     pub async fn run(&self, refusal: Option<Refusal>) -> Result<Action, Error> {
         let mut refusal = match refusal {
             Some(refusal) => refusal,
-            None => match Box::pin(self.run_newest()).await {
+            None => match self.run_newest().await {
                 Ok(action) => return Ok(action),
                 Err(error) => Refusal::of(&error).ok_or(error)?,
             },
         };
         if let Some(last) = last_applied(self.cluster, self.context).await? {
-            let spec = last.while_refused(&self.cluster.spec);
-            match Box::pin(self.run_applied(spec, &last, Some(refusal.clone()))).await {
+            match self.run_applied(&last, refusal.clone()).await {
                 Ok(action) => return Ok(action),
                 Err(error) => refusal = Refusal::of(&error).ok_or(error)?.after(refusal),
             }
@@ -65,6 +73,20 @@ impl Attempt<'_> {
     }
 
     async fn run_newest(&self) -> Result<Action, Error> {
+        match Box::pin(self.prepare_newest()).await? {
+            Some(prepared) => Box::pin(self.pass(prepared)).await,
+            None => Ok(Action::requeue(SETTLED)),
+        }
+    }
+
+    async fn run_applied(&self, last: &LastApplied, refusal: Refusal) -> Result<Action, Error> {
+        let spec = last.while_refused(&self.cluster.spec);
+        let prepared = Box::pin(self.prepare_applied(spec, last, Some(refusal))).await?;
+        Box::pin(self.pass(prepared)).await
+    }
+
+    /// `None` if the brokers are too old to be reconciled, which is then reported.
+    async fn prepare_newest(&self) -> Result<Option<Box<Prepared>>, Error> {
         let cluster = self.cluster;
         let found = dereference::dereference(cluster, self.context).await?;
         let valid = validate::validate(cluster, &found, &self.context.broker_image)?;
@@ -80,26 +102,30 @@ impl Attempt<'_> {
             Verdict::Refuse { message } => {
                 self.report_observed(status::too_old(cluster, &message, self.now))
                     .await?;
-                return Ok(Action::requeue(SETTLED));
+                return Ok(None);
             }
         }
         self.await_certificates(&found, &valid).await?;
         valid.passes_volume_id = build::passes_volume_id(&valid.image, &found, &observed);
-        match hold::decide(cluster, &found, &mut valid, self.now) {
-            None => Box::pin(self.pass(cluster, found, valid, observed)).await,
-            Some(last) => {
-                let spec = last.while_postponed(&cluster.spec);
-                Box::pin(self.run_applied(spec, &last, None)).await
-            }
+        if let Some(last) = hold::decide(cluster, &found, &mut valid, self.now) {
+            let spec = last.while_postponed(&cluster.spec);
+            let prepared = Box::pin(self.prepare_applied(spec, &last, None)).await;
+            return prepared.map(Some);
         }
+        Ok(Some(Box::new(Prepared {
+            cluster: cluster.clone(),
+            found,
+            valid,
+            observed,
+        })))
     }
 
-    async fn run_applied(
+    async fn prepare_applied(
         &self,
         spec: ClusterSpec,
         last: &LastApplied,
         refusal: Option<Refusal>,
-    ) -> Result<Action, Error> {
+    ) -> Result<Box<Prepared>, Error> {
         let mut cluster = Cluster {
             spec,
             ..self.cluster.clone()
@@ -113,7 +139,12 @@ impl Attempt<'_> {
         self.await_certificates(&found, &valid).await?;
         let observed = observe::observe(&found.pods, &valid.spec).await;
         hold::keep(&mut valid, &found, last, refusal);
-        Box::pin(self.pass(&cluster, found, valid, observed)).await
+        Ok(Box::new(Prepared {
+            cluster,
+            found,
+            valid,
+            observed,
+        }))
     }
 
     /// Requests the first certificates of listeners from cert-manager, and fails until every listener has one.
@@ -133,14 +164,15 @@ impl Attempt<'_> {
         Err(awaited.clone().into())
     }
 
-    /// Completes the certificates, and reconciles the brokers. `cluster` has the spec of `valid`.
-    async fn pass(
-        &self,
-        cluster: &Cluster,
-        found: Found,
-        mut valid: ValidCluster,
-        observed: Observed,
-    ) -> Result<Action, Error> {
+    /// Completes the certificates, and reconciles the brokers.
+    async fn pass(&self, prepared: Box<Prepared>) -> Result<Action, Error> {
+        let Prepared {
+            cluster,
+            found,
+            mut valid,
+            observed,
+        } = *prepared;
+        let cluster = &cluster;
         client_ca::issue(cluster, &found, &mut valid, self.now)
             .map_err(Error::ClientCertificate)?;
         for (listener, kept) in &found.kept_tls {
