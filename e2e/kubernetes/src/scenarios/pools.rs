@@ -16,6 +16,8 @@ const TAG: &str = "tier:archive";
 /// The size of a volume in the pool.
 const SIZE: &str = "300Mi";
 const LARGER: &str = "600Mi";
+/// The files of a volume of class `memory` count against the pod's limit.
+const MEMORY_LIMIT: &str = "1Gi";
 /// The default limit would refuse messages before the volume is full.
 const FILE_STORE: &str = "900Mi";
 const ADVICE: &str = "a pool must be empty before it is removed: set its replicas to 0";
@@ -96,6 +98,7 @@ fn pool(replicas: u16, size: &str, class: Option<&str>) -> Value {
         "name": "archive",
         "replicas": replicas,
         "tags": [TAG],
+        "resources": {"requests": {"memory": "256Mi"}, "limits": {"memory": MEMORY_LIMIT}},
         "storage": {
             "size": size, "className": class, "retention": {"whenDeleted": "Delete", "whenScaled": "Delete"},
         },
