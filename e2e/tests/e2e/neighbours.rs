@@ -161,11 +161,12 @@ impl Site {
         Some(socket)
     }
 
-    /// Repeats a request of the API until it is refused.
+    /// Repeats a request of the API until it is refused. Each has a new client, which what the hog holds must not lock out.
     async fn exhaust(&self, request: impl Fn(&str) -> (String, Value)) {
         for _ in 0..10_000 {
             let (call, body) = request(&unique("S").replace('.', "_"));
-            if !self.hog.try_api(&call, body).await["error"].is_null() {
+            let client = Client::connect(self.broker.setup.client_port, "hog").await;
+            if !client.try_api(&call, body).await["error"].is_null() {
                 return;
             }
         }
