@@ -378,7 +378,10 @@ pub async fn pod_template(world: &mut World) -> anyhow::Result<Outcome> {
     space
         .change(json!({"podTemplate": {"labels": {"a": "b c"}}}))
         .await?;
-    let invalid = space.clusters.says(SOON, BROKERS, "Ready", "Failed").await;
+    let invalid = space
+        .clusters
+        .says(SOON, BROKERS, "Ready", "InvalidSpec")
+        .await;
     ensure!(
         invalid.contains("b c") && !invalid.contains("Status {"),
         "{invalid}"
