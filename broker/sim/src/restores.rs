@@ -166,6 +166,9 @@ impl Run {
             .map(|node| (*node, Holdings::of(&self.cluster, *node)));
         let mut holdings = BTreeMap::from_iter(current);
         sleep(SYNCED).await;
+        for (node, held) in &mut holdings {
+            held.retain_current(&self.cluster, *node);
+        }
         self.tenants.mark_disaster();
         let fates = self.disaster.fates.clone();
         for (node, (fate, _)) in &fates {

@@ -49,6 +49,12 @@ impl Holdings {
         )
     }
 
+    /// Forgets the replicas that the broker has given up since, as in a scale-down.
+    pub(super) fn retain_current(&mut self, cluster: &Cluster, node: NodeId) {
+        let current = Holdings::of(cluster, node);
+        self.0.retain(|stream, _| current.0.contains_key(stream));
+    }
+
     fn has(&self, ack: &Ack) -> bool {
         let payload = self.0.get(&ack.stream).and_then(|it| it.get(&ack.seq));
         payload.is_some_and(|it| *it == ack.payload)
