@@ -49,6 +49,8 @@ pub struct Admission {
     pub(super) session_store: Holding,
     /// What a restart would take beyond that.
     pub(super) peak: Peak,
+    /// The install of a snapshot holds a clone while it charges the state itself.
+    pub(super) installs: Arc<()>,
     /// The recent sizes of the stream's contents, of its consumers and of its session store.
     content_turnover: Tracker,
     consumer_turnover: Tracker,
@@ -77,6 +79,7 @@ impl Admission {
             consumer_memory: share.holding(Purpose::Consumers),
             session_store: share.holding(Purpose::State),
             peak: Peak::new(&env.memory.unsaved),
+            installs: Arc::default(),
             content_turnover: Tracker::new(),
             consumer_turnover: Tracker::new(),
             session_turnover: Tracker::new(),
@@ -208,6 +211,9 @@ impl Replica {
 
     pub(super) fn charge_memory(&self, machine: &StreamMachine) {
         let admission = &self.admission;
+        if Arc::strong_count(&admission.installs) > 1 {
+            return;
+        }
         let consumer_bytes = machine.consumers().memory_bytes();
         let state_bytes = machine.memory_bytes();
         let bytes = memory::idle_stream_bytes(self.env.is_clustered()) + state_bytes;

@@ -4,6 +4,7 @@
 //! change only with the last step. A replica that fails or crashes earlier is reopened from its checkpoint and its log.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use budget::{Holding, Purpose};
 use bytes::Bytes;
@@ -55,10 +56,17 @@ pub(super) struct Complete {
     pub(super) progress: Progress,
 }
 
+/// The charge of a replica that has freed its state.
+struct Released {
+    /// Keeps the account's usage at what it was before, so that nothing takes its place.
+    _freed: Holding,
+    /// Keeps the replica from charging the new state a second time.
+    _install: Arc<()>,
+}
+
 #[derive(Default)]
 pub(super) struct Progress {
-    /// Keeps the account's usage at what it was before the replica freed its state, so that nothing takes its place.
-    released: Option<Holding>,
+    released: Option<Released>,
     /// The received state with an empty store, from when it is built until the replica has it.
     machine: Option<StreamMachine>,
     is_adopted: bool,
@@ -105,7 +113,10 @@ impl Complete {
         replica.admission.peak.forget();
         replica.update_memory();
         let freed_bytes = before_bytes.saturating_sub(replica.read(StreamMachine::memory_bytes));
-        self.progress.released = Some(replica.memory_share().hold(Purpose::State, freed_bytes));
+        self.progress.released = Some(Released {
+            _freed: replica.memory_share().hold(Purpose::State, freed_bytes),
+            _install: replica.admission.installs.clone(),
+        });
     }
 
     fn build_machine(&mut self, replica: &Replica) -> Result<StreamMachine, MachineError> {
@@ -127,8 +138,8 @@ impl Complete {
     /// Hands the charge of the new state over to the replica.
     fn note_adopted(&mut self, replica: &Replica) {
         self.progress.is_adopted = true;
-        self.progress.released = None;
         self.memory.clear();
+        self.progress.released = None;
         replica.update_memory();
     }
 

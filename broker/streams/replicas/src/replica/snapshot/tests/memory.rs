@@ -263,3 +263,31 @@ fn install_without_space(step: usize) {
         }
     }
 }
+
+#[tokio::test]
+async fn a_recount_during_an_install_does_not_charge_the_state_twice() {
+    for step in [1, 2] {
+        let lagging = lagging(step, 8);
+        put(&[&lagging.leader], KEYS..KEYS + KEYS / 4, 1, 8);
+        let mut writer = lagging.receive();
+        let share = lagging.follower.memory_share().clone();
+        let reserved_bytes = share.used(Purpose::State);
+        let peak_bytes = Arc::new(AtomicU64::new(0));
+        let seen_bytes = peak_bytes.clone();
+        let follower = Arc::downgrade(&lagging.follower);
+        lagging.disk.during_sync(move |_| {
+            let Some(follower) = follower.upgrade() else {
+                return;
+            };
+            follower.try_read(|machine| follower.charge_memory(machine));
+            seen_bytes.fetch_max(share.used(Purpose::State), Relaxed);
+        });
+        writer.finish(Bytes::new()).unwrap();
+        let peak_bytes = peak_bytes.load(Relaxed);
+        assert!(peak_bytes > 0, "the install has synced nothing");
+        assert!(
+            peak_bytes < reserved_bytes / 20 * 21,
+            "{peak_bytes} of {reserved_bytes}"
+        );
+    }
+}
