@@ -142,6 +142,13 @@ pub trait MessageStore: Archival + Send + Sync {
     /// The subjects that match, with their number of messages, sorted by name.
     fn subjects(&self, filters: &Filters) -> Vec<(&[u8], u64)>;
 
+    /// As [`subjects`](Self::subjects), unless finding them takes more than `steps_max` steps.
+    fn few_subjects(&self, filters: &Filters, steps_max: usize) -> Option<Vec<(&[u8], u64)>>;
+
+    /// Visits the subjects at these positions of the index, with their number of messages. Returns whether later positions
+    /// exist. A subject keeps its position while it has messages. Positions differ between replicas.
+    fn visit_subjects(&self, positions: Range<usize>, visit: &mut dyn FnMut(&[u8], u64)) -> bool;
+
     /// The first sequence at or after `from_seq` whose subject matches.
     fn next_matching(&self, filters: &Filters, from_seq: u64) -> Option<u64>;
 

@@ -1,6 +1,6 @@
 //! The stream's limits on number and size of messages.
 
-use messages::{Erase, Filters};
+use messages::Erase;
 
 use super::StreamMachine;
 use super::ahead::Ahead;
@@ -109,15 +109,27 @@ impl StreamMachine {
         }
     }
 
-    /// Enforces all count and size limits on the existing messages, such as after an update lowered them.
-    pub(super) fn trim_everything(&mut self, changes: &mut Changes) -> Result<(), messages::Error> {
+    /// `max_msgs_per_subject`, unless the stream's totals show that no subject exceeds it.
+    pub(super) fn subject_limit_to_check(&self) -> Option<u64> {
         let state = self.store.state();
         // An upper bound on one subject's messages, because every other subject has at least one.
         let longest = state.messages - state.num_subjects + 1;
-        if let Some(keep) = limit(self.config.max_msgs_per_subject).filter(|keep| *keep < longest) {
-            let subjects = self.store.subjects(&Filters::everything()).into_iter();
-            let too_long = subjects.filter(|(_, count)| *count > keep);
-            for subject in Vec::from_iter(too_long.map(|(subject, _)| subject.to_vec())) {
+        limit(self.config.max_msgs_per_subject).filter(|keep| *keep < longest)
+    }
+
+    /// Enforces all count and size limits on the existing messages, such as after an update lowered them.
+    pub(super) fn trim_everything(&mut self, changes: &mut Changes) -> Result<(), messages::Error> {
+        if let Some(keep) = self.subject_limit_to_check() {
+            let mut too_long = Vec::new();
+            self.store
+                .visit_subjects(0..usize::MAX, &mut |subject, count| {
+                    if count > keep {
+                        too_long.push(subject.to_vec());
+                    }
+                });
+            // Every replica removes messages in the same order.
+            too_long.sort_unstable();
+            for subject in too_long {
                 self.trim_subject(&subject, changes)?;
             }
         }

@@ -256,13 +256,17 @@ impl<D> Index<D> {
         Ok(seqs)
     }
 
-    pub(crate) fn subjects_matching(&self, filters: &Filters) -> Vec<(&[u8], u64)> {
-        let mut subjects: Vec<_> = self
-            .nodes(filters, 0)
-            .map(|node| (node.name(), node.count()))
-            .collect();
+    /// The matching subjects by name, unless finding them takes more than `budget` steps.
+    pub(crate) fn subjects_matching(
+        &self,
+        filters: &Filters,
+        budget: usize,
+    ) -> Option<Vec<(&[u8], u64)>> {
+        let ids = self.matching_ids(filters, 0, budget)?;
+        let nodes = ids.into_iter().map(|id| self.subjects.get(id));
+        let mut subjects: Vec<_> = nodes.map(|node| (node.name(), node.count())).collect();
         subjects.sort_unstable();
-        subjects
+        Some(subjects)
     }
 
     fn nodes(&self, filters: &Filters, floor: u64) -> impl Iterator<Item = Node<'_>> {

@@ -123,7 +123,12 @@ impl Slots {
     }
 
     pub(super) fn ids(&self) -> impl Iterator<Item = u32> + Clone {
-        (0..(self.pages.len() * PAGE_SLOTS) as u32).filter(|id| self.contains(*id))
+        (0..self.end() as u32).filter(|id| self.contains(*id))
+    }
+
+    /// All ids are below this.
+    pub(super) fn end(&self) -> usize {
+        self.pages.len() * PAGE_SLOTS
     }
 
     /// Adds a slot without links or messages.

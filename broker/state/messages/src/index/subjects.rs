@@ -69,6 +69,19 @@ impl Subjects {
             + self.by_token.memory_bytes()
     }
 
+    /// Visits the subjects among these ids, with their number of messages. Returns whether higher ids exist.
+    pub(crate) fn visit(&self, ids: Range<usize>, visit: &mut dyn FnMut(&[u8], u64)) -> bool {
+        let slots = &self.nodes.slots;
+        let existing = ids.start..ids.end.min(slots.end());
+        subject::work::add(existing.len());
+        for id in existing.map(|id| id as u32) {
+            if slots.contains(id) && self.get(id).count() > 0 {
+                visit(self.name(id), self.get(id).count());
+            }
+        }
+        ids.end < slots.end()
+    }
+
     /// Indexes the token positions that would speed up a search by this filter.
     pub(super) fn index_tokens(&self, filter: &[u8]) {
         let ids = self

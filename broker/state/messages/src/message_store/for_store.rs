@@ -340,7 +340,16 @@ where
     }
 
     fn subjects(&self, filters: &Filters) -> Vec<(&[u8], u64)> {
-        self.index.subjects_matching(filters)
+        let subjects = self.index.subjects_matching(filters, usize::MAX);
+        subjects.unwrap_or_default()
+    }
+
+    fn few_subjects(&self, filters: &Filters, steps_max: usize) -> Option<Vec<(&[u8], u64)>> {
+        self.index.subjects_matching(filters, steps_max)
+    }
+
+    fn visit_subjects(&self, positions: Range<usize>, visit: &mut dyn FnMut(&[u8], u64)) -> bool {
+        self.index.subjects.visit(positions, visit)
     }
 
     fn next_matching(&self, filters: &Filters, from_seq: u64) -> Option<u64> {
