@@ -24,6 +24,7 @@ mod dedupe;
 mod effect;
 mod encoding;
 mod expiry;
+mod expiry_steps;
 mod fast;
 mod forecast;
 mod gaps;

@@ -5,6 +5,7 @@ mod copies;
 mod counters;
 mod dead_letters;
 mod determinism;
+mod expiry_steps;
 mod fast;
 mod forecast;
 mod growth;

@@ -23,6 +23,10 @@ const MAX_WAITING_PROGRESS: usize = 1024;
 
 /// The minimum time between two ticks.
 const TICK_INTERVAL_NS: i64 = 10_000_000;
+/// A tick stops waiting for the next write once this many messages have reached `max_age`.
+const AGE_BACKLOG_MESSAGES: u64 = 8192;
+/// How long the time of that is cached, because finding it reads a message.
+const AGE_BACKLOG_CACHE_NS: i64 = 1_000_000_000;
 /// The maximum number of progress facts in one command, unless all belong to one consumer. A consumer name counts as
 /// [`NAME_FACTS`].
 const MAX_COMMAND_FACTS: usize = 16_384;
@@ -41,6 +45,8 @@ pub struct Outbox {
     next_tick_ns: i64,
     /// When the next tick is due, as of the last round.
     tick_due_ns: Option<i64>,
+    /// The result of [`Outbox::age_backlog_ns`], and the time at which it becomes stale.
+    age_backlog: Option<(i64, i64)>,
     pub progress: Collected,
     waiting: VecDeque<(Vec<ConsumerProgress>, Vec<Outgoing>)>,
 }
@@ -132,6 +138,7 @@ impl Outbox {
             was_single: false,
             next_tick_ns: 0,
             tick_due_ns: None,
+            age_backlog: None,
             progress: Collected::default(),
             waiting: VecDeque::new(),
         }
@@ -156,12 +163,27 @@ impl Outbox {
         let expiry_ns = replica.query(|machine| machine.next_expiry_ns());
         self.tick_due_ns = expiry_ns.map(|expiry_ns| {
             let now_ns = replica.now_ns();
+            let expiry_ns = expiry_ns.min(self.age_backlog_ns(replica, now_ns));
             if now_ns >= expiry_ns.max(self.next_tick_ns) {
                 self.next_tick_ns = now_ns + TICK_INTERVAL_NS;
                 replica.propose(Action::Tick, None).ok();
             }
             expiry_ns.max(self.next_tick_ns)
         });
+    }
+
+    /// When [`AGE_BACKLOG_MESSAGES`] will have reached `max_age`; `i64::MAX` if the stream has fewer.
+    fn age_backlog_ns(&mut self, replica: &Replica, now_ns: i64) -> i64 {
+        if let Some((due_ns, stale_ns)) = self.age_backlog
+            && now_ns < stale_ns
+        {
+            return due_ns;
+        }
+        let due_ns = replica.query(|machine| machine.age_backlog_ns(AGE_BACKLOG_MESSAGES));
+        let due_ns = due_ns.unwrap_or(i64::MAX);
+        let stale_ns = due_ns.min(now_ns.saturating_add(AGE_BACKLOG_CACHE_NS));
+        self.age_backlog = Some((due_ns, stale_ns));
+        due_ns
     }
 
     /// Proposes the queued commands, oldest first, until the log is busy.
