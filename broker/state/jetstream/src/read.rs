@@ -3,6 +3,7 @@
 //! Everything here is a pure function of a message store. The engine calls it and sends the result.
 
 mod direct;
+mod subjects;
 #[cfg(test)]
 mod tests;
 
@@ -11,13 +12,14 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use messages::{Filters, MessageStore, StoredMessage};
 
+use crate::api::Paged;
 use crate::api::stream::{InfoRequest, MsgGetRequest, StoredMsg, StreamState};
-use crate::api::{Paged, SUBJECTS_PAGE};
 use crate::error::ApiError;
 use crate::stream::{StreamMachine, Timeline};
 use crate::timestamp::Timestamp;
 
 pub use direct::{DirectGet, DirectReply, MULTI_LAST_MAX, Malformed, Position, parse_request};
+pub use subjects::{SubjectScan, SubjectsPage};
 
 /// Most deleted sequences a stream info response lists.
 pub const MAX_DELETED_DETAILS: usize = 1_000_000;
@@ -41,6 +43,16 @@ impl StreamMachine {
 
     /// As [`Self::info_state`], but the page ends with the subject at which its names exceed `bytes_max`.
     pub fn info_page(&self, request: &InfoRequest, bytes_max: u64) -> (Paged, StreamState) {
+        let scan = SubjectScan::new(request, bytes_max);
+        let page = scan.map(|scan| scan.run(|step| step(self.store())));
+        let (paged, subjects) = page.unwrap_or_default();
+        let mut state = self.info_without_subjects(request);
+        state.subjects = subjects;
+        (paged, state)
+    }
+
+    /// The stream's state, with the details that the request selects except those that a [`SubjectScan`] finds.
+    pub fn info_without_subjects(&self, request: &InfoRequest) -> StreamState {
         let store = self.store();
         let mut state = summary(store);
         state.first_seq = state.first_seq.max(self.lowest_first_seq());
@@ -49,26 +61,7 @@ impl StreamMachine {
             let deleted = store.deleted().flatten().take(MAX_DELETED_DETAILS);
             state.deleted = deleted.collect();
         }
-        let mut paged = Paged::default();
-        if !request.subjects_filter.is_empty() {
-            let filter = Bytes::copy_from_slice(request.subjects_filter.as_bytes());
-            let subjects = store.subjects(&Filters::one(filter));
-            let (mut bytes, rest) = (0, subjects.iter().skip(request.offset));
-            let last = rest.take(SUBJECTS_PAGE).position(|(subject, _)| {
-                bytes += subject.len() as u64;
-                bytes > bytes_max
-            });
-            let limit = last.map_or(SUBJECTS_PAGE, |last| last + 1);
-            let (page, counts) = Paged::slice(&subjects, request.offset, limit);
-            if !subjects.is_empty() {
-                paged = page;
-            }
-            state.subjects = counts
-                .iter()
-                .map(|(subject, count)| (String::from_utf8_lossy(subject).into_owned(), *count))
-                .collect();
-        }
-        (paged, state)
+        state
     }
 }
 

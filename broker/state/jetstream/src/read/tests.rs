@@ -1,6 +1,7 @@
 use messages::MemoryStore;
 
 use super::*;
+use crate::api::SUBJECTS_PAGE;
 
 /// Six messages of three subjects, one second apart; the third is deleted.
 fn store() -> MemoryStore {

@@ -17,6 +17,7 @@ use jetstream::api::stream::{
 };
 use jetstream::api::{ClusterInfo, NAMES_PAGE, Paged, Verb, respond};
 use jetstream::command::{Action, Purge};
+use jetstream::read::SubjectScan;
 use jetstream::stream::{Answer, config_memory};
 use jetstream::timestamp::Timestamp;
 use jetstream::{ApiError, level};
@@ -146,7 +147,17 @@ impl Infos {
     pub(crate) fn info(&self, local: &Arc<LocalStream>, job: &Job) -> Handled {
         let request: InfoRequest = job.read_if_any()?;
         let bytes_max = SUBJECTS_BYTES_MIN.max(self.env.memory.pool.free() / FREE_PER_SUBJECTS);
-        let (paged, state) = local.replica.query(|it| it.info_page(&request, bytes_max));
+        let replica = &local.replica;
+        let role_count = replica.role_count();
+        let scan = SubjectScan::new(&request, bytes_max);
+        let page = scan.map(|scan| scan.run(|step| replica.read(|it| step(it.store()))));
+        if page.is_some() && replica.role_count() != role_count {
+            // A snapshot may have replaced the store between two steps.
+            return Err(Outcome::Leaderless);
+        }
+        let (paged, subjects) = page.unwrap_or_default();
+        let mut state = replica.query(|it| it.info_without_subjects(&request));
+        state.subjects = subjects;
         if (1..jetstream::api::SUBJECTS_PAGE).contains(&paged.limit) {
             let (account, stream) = local.replica.key();
             tracing::info!(account, stream, "page of subjects shortened to fit memory");
