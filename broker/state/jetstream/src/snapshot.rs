@@ -18,6 +18,7 @@ use stream_snapshot::{BackupWriter, Entry, RETAINED_ENTRY, SequenceSet};
 
 use crate::api::stream::{InfoRequest, StreamState};
 use crate::config::StreamConfig;
+use crate::consumer::{ConsumerConfig, State};
 use crate::stream::lineages::{history_keys, origin_key, start_time_key};
 use crate::stream::{Position, StreamMachine};
 
@@ -88,6 +89,54 @@ pub struct Contents {
     pub next_seq: u64,
 }
 
+/// What the files of a backup's consumers have in common.
+struct Frame {
+    now_ns: i64,
+    last_seq: u64,
+    offset_ns: i64,
+}
+
+impl Frame {
+    fn of(stream: &StreamMachine, now_ns: i64) -> Frame {
+        Frame {
+            now_ns,
+            last_seq: stream.store().last_seq(),
+            offset_ns: stream.timeline().offset_ns(),
+        }
+    }
+
+    fn add_consumer(
+        &self,
+        name: &str,
+        config: ConsumerConfig,
+        state: &State,
+        out: &mut BackupWriter,
+    ) {
+        let state = LiveState {
+            state,
+            last_seq: self.last_seq,
+            offset_ns: self.offset_ns,
+            is_exact: false,
+        };
+        let file = ConsumerFile { config, state };
+        add_json(out, format!("{CONSUMERS}{name}"), self.now_ns, &file);
+    }
+}
+
+/// The consumers as they were when a backup began.
+pub struct CapturedConsumers {
+    frame: Frame,
+    copies: Vec<(String, ConsumerConfig, State)>,
+}
+
+impl CapturedConsumers {
+    pub fn write(self, out: &mut BackupWriter) {
+        for (name, config, state) in self.copies {
+            self.frame.add_consumer(&name, config, &state, out);
+        }
+    }
+}
+
 impl Contents {
     /// Writes the stream's current state and, if `with_consumers`, its consumers.
     pub fn of(
@@ -96,26 +145,53 @@ impl Contents {
         now_ns: i64,
         out: &mut BackupWriter,
     ) -> Contents {
+        let contents = Contents::begin(stream, with_consumers, now_ns, out);
+        let frame = Frame::of(stream, now_ns);
+        for (name, consumer) in stream.public_consumers().filter(|_| with_consumers) {
+            let config = consumer.config.clone().with_replicas_of(stream.config());
+            frame.add_consumer(name, config, &consumer.state, out);
+        }
+        contents
+    }
+
+    /// As [`Contents::of`], but only copies the consumers, which is much faster than encoding them. They must be written
+    /// to `out` next.
+    pub fn capture(
+        stream: &StreamMachine,
+        with_consumers: bool,
+        now_ns: i64,
+        out: &mut BackupWriter,
+    ) -> (Contents, CapturedConsumers) {
+        let consumers = stream.public_consumers().filter(|_| with_consumers);
+        let copies = consumers.map(|(name, consumer)| {
+            let config = consumer.config.clone().with_replicas_of(stream.config());
+            (name.clone(), config, consumer.state.clone())
+        });
+        let captured = CapturedConsumers {
+            frame: Frame::of(stream, now_ns),
+            copies: copies.collect(),
+        };
+        (
+            Contents::begin(stream, with_consumers, now_ns, out),
+            captured,
+        )
+    }
+
+    /// Writes the file with the stream's state.
+    fn begin(
+        stream: &StreamMachine,
+        with_consumers: bool,
+        now_ns: i64,
+        out: &mut BackupWriter,
+    ) -> Contents {
         let (_, mut state) = stream.info_state(&InfoRequest::default());
-        let consumers = || stream.public_consumers().filter(|_| with_consumers);
-        state.consumer_count = consumers().count();
+        state.consumer_count = stream.public_consumers().filter(|_| with_consumers).count();
         let file = StateFile {
             state: &state,
             weir_positions: SourcePosition::all(stream, position_keys(stream.config())),
             weir_lineage: SourcePosition::all(stream, history_keys(stream.config())),
         };
         add_json(out, STATE_FILE.to_owned(), now_ns, &file);
-        for (name, consumer) in consumers() {
-            let state = LiveState {
-                state: &consumer.state,
-                last_seq: state.last_seq,
-                offset_ns: stream.timeline().offset_ns(),
-                is_exact: false,
-            };
-            let config = consumer.config.clone().with_replicas_of(stream.config());
-            let file = ConsumerFile { config, state };
-            add_json(out, format!("{CONSUMERS}{name}"), now_ns, &file);
-        }
         state.consumer_count = stream.consumers().public_len();
         Contents {
             next_seq: state.first_seq,
@@ -124,8 +200,9 @@ impl Contents {
     }
 
     /// Lists the messages up to `after_seq` instead of sending them. The last of them is still sent, so that the client
-    /// can check by its timestamp that it has the same history.
-    pub fn skip_through(&mut self, stream: &StreamMachine, after_seq: u64, out: &mut BackupWriter) {
+    /// can check by its timestamp that it has the same history. Returns the entries that follow the consumers.
+    #[must_use]
+    pub fn skip_through(&mut self, stream: &StreamMachine, after_seq: u64) -> Vec<Entry> {
         let store = stream.store();
         let end = after_seq.min(self.state.last_seq);
         let mut start = self.state.first_seq.max(1);
@@ -147,11 +224,11 @@ impl Contents {
             retained.push(first..=last - 1);
             self.next_seq = last;
         }
-        out.add(&Entry {
+        let mut entries = vec![Entry {
             name: Bytes::from_static(RETAINED_ENTRY.as_bytes()),
             payload: retained.to_bytes().into(),
             ..Entry::default()
-        });
+        }];
         // Ignore read errors here. When the message is sent later, it is fetched from the archive or the error is
         // reported.
         for message in store
@@ -159,8 +236,9 @@ impl Contents {
             .unwrap_or_default()
         {
             self.next_seq = message.seq + 1;
-            out.add(&message_entry(message));
+            entries.push(message_entry(message));
         }
+        entries
     }
 }
 

@@ -321,3 +321,19 @@ fn a_consumer_with_more_replicas_than_its_stream_is_restored() {
     let consumer = restored.machine.consumers().get("C").unwrap();
     assert_eq!(consumer.config.num_replicas, 1);
 }
+
+#[test]
+fn captured_consumers_are_written_as_they_were() {
+    let mut stream = original();
+    let mut direct = BackupWriter::default();
+    Contents::of(&stream.machine, true, 1, &mut direct);
+    direct.finish();
+    let mut later = BackupWriter::default();
+    let (_, consumers) = Contents::capture(&stream.machine, true, 1, &mut later);
+    stream.apply(Action::DeleteConsumer {
+        name: "C".to_owned(),
+    });
+    consumers.write(&mut later);
+    later.finish();
+    assert_eq!(later.take(usize::MAX), direct.take(usize::MAX));
+}

@@ -9,9 +9,10 @@ use jetstream::api::stream::{RestoreRequest, SnapshotRequest, SnapshotResponse};
 use jetstream::api::{ApiRequest, Verb, respond};
 use jetstream::config::validate_restore;
 use jetstream::snapshot::Contents;
-use jetstream::{ApiError, level};
+use jetstream::{ApiError, StreamConfig, level};
 use replicas::leader::LocalStream;
 use replicas::meta::{Assignment, MetaCommand, Ownership};
+use replicas::replica::Replica;
 use replicas::replica::advisory::Transfer;
 use stream_snapshot::BackupWriter;
 
@@ -23,6 +24,8 @@ use crate::api::{Api, backup};
 
 /// The most memory that a subject takes with the default `max_control_line`. A backup does not state their lengths.
 const SUBJECT_BYTES_MAX: u64 = 4 << 10;
+/// A backup's copy of the consumers may take the free memory divided by this.
+const FREE_PER_COPY: u64 = 4;
 
 pub(crate) fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> Handled {
     let request: SnapshotRequest = stated(job)?;
@@ -37,13 +40,15 @@ pub(crate) fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> H
         return Err(ApiError::stream_snapshot(text).into());
     };
     let now_ns = api.cluster.env.now_ns();
-    let (config, contents, writer) = local.replica.query(|machine| {
-        let mut writer = BackupWriter::default();
-        let mut contents = Contents::of(machine, !request.no_consumers, now_ns, &mut writer);
-        if let Some(after_seq) = request.weir_after_seq {
-            contents.skip_through(machine, after_seq, &mut writer);
-        }
-        (machine.config().clone(), contents, writer)
+    let replica = &local.replica;
+    let has_consumers = replica.read(|machine| !machine.consumers().is_empty());
+    let (config, contents, writer) = replicas::blocking::run(has_consumers, || {
+        begin(
+            replica,
+            &request,
+            now_ns,
+            api.cluster.env.memory.pool.free(),
+        )
     });
     let (bytes, pool) = (writer.ready_bytes() as u64, &api.cluster.env.memory.pool);
     let extra_slots = api.backups.take_extra(&job.account, bytes, pool.free());
@@ -61,6 +66,57 @@ pub(crate) fn snapshot(api: &Arc<Api>, local: &Arc<LocalStream>, job: &Job) -> H
         response: respond(Verb::StreamSnapshot.response_name(), &response),
         work: Box::pin(work),
     })
+}
+
+/// Writes the entries that describe the moment at which a backup begins. The consumers are encoded without the stream's
+/// lock if there is memory for a copy of them.
+fn begin(
+    replica: &Replica,
+    request: &SnapshotRequest,
+    now_ns: i64,
+    free_bytes: u64,
+) -> (StreamConfig, Contents, BackupWriter) {
+    let with_consumers = !request.no_consumers;
+    let copy_bytes = replica.read(|machine| match with_consumers {
+        true => machine.consumers().memory_bytes(),
+        false => 0,
+    });
+    let may_copy = copy_bytes <= free_bytes / FREE_PER_COPY;
+    let memory = replica.memory_share().holding(budget::Purpose::Queues);
+    if may_copy {
+        memory.set(copy_bytes);
+    }
+    let (config, contents, mut writer, consumers, entries) = replica.query(|machine| {
+        let mut writer = BackupWriter::default();
+        let (mut contents, consumers) = if may_copy {
+            let (contents, consumers) =
+                Contents::capture(machine, with_consumers, now_ns, &mut writer);
+            (contents, Some(consumers))
+        } else {
+            (
+                Contents::of(machine, with_consumers, now_ns, &mut writer),
+                None,
+            )
+        };
+        let entries = match request.weir_after_seq {
+            Some(after_seq) => contents.skip_through(machine, after_seq),
+            None => Vec::new(),
+        };
+        (
+            machine.config().clone(),
+            contents,
+            writer,
+            consumers,
+            entries,
+        )
+    });
+    if let Some(consumers) = consumers {
+        consumers.write(&mut writer);
+    }
+    for entry in &entries {
+        writer.add(entry);
+    }
+    (config, contents, writer)
 }
 
 impl StreamChanges {
