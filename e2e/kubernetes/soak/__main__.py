@@ -31,7 +31,7 @@ from soak.workloads import RETENTION_SECONDS
 
 # A run of this length fails unless it shows that resources level off.
 FULL_MINUTES = 90
-# Below these, the first segment takes too long to fill. Above them, the streams outgrow the Cluster's fileStore.
+# Below these, the first segment takes too long to fill. Above them, the streams outgrow the shop's fileStore.
 RATES = range(5, 31)
 
 

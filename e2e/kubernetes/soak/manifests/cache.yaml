@@ -4,7 +4,7 @@ kind: Account
 metadata: {name: cache, namespace: cache}
 spec:
   clusterRef: {name: main, namespace: messaging}
-  jetstreamLimits: {fileStore: 1Gi, streams: 20}
+  jetstreamLimits: {fileStore: 640Mi, streams: 20}
   limits: {connections: 100}
   rateLimits: {messages: 5000, bytes: 20Mi}
 ---

@@ -22,7 +22,7 @@ spec:
     leafnode: {tls: {secretName: tls}}
   jetstream:
     domain: hub
-    # The volumes' size is not enforced, so this is what limits the WAL.
+    # The volumes' size is not enforced, so this is what limits the WAL. The Accounts' limits add up to at most three times this.
     fileStore: 512Mi
     encryption: {secretName: encryption}
     archive: {bucket: archive, prefix: "${archive}", endpoint: "${s3}", secretName: s3, after: 30s, maxCache: 16Mi}

@@ -4,7 +4,7 @@ kind: Account
 metadata: {name: plant, namespace: plant}
 spec:
   clusterRef: {name: main, namespace: messaging}
-  jetstreamLimits: {fileStore: 2Gi, streams: 20}
+  jetstreamLimits: {fileStore: 192Mi, streams: 20}
   limits: {connections: 100, maxState: 64Mi}
   rateLimits: {messages: 5000, bytes: 20Mi}
 ---

@@ -4,7 +4,7 @@ kind: Account
 metadata: {name: shop, namespace: shop}
 spec:
   clusterRef: {name: main, namespace: messaging}
-  jetstreamLimits: {fileStore: 2Gi, streams: 20}
+  jetstreamLimits: {fileStore: 640Mi, streams: 20}
   limits: {connections: 100, maxState: 64Mi}
   rateLimits: {messages: 5000, bytes: 20Mi}
 ---
