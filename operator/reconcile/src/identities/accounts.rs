@@ -244,7 +244,13 @@ async fn reserve(
     if !registry.resources.reserves_storage() || !desired.has_jetstream() {
         return Ok(None);
     }
-    let earlier = Earlier::read(registry, &desired.place.id, key).await?;
+    let served = registry.lookup(key).await?;
+    // The stored copy counts only if the servers have lost the account.
+    let kept = match served {
+        Some(_) => None,
+        None => kept_claims(registry, &desired.place.id).await?,
+    };
+    let earlier = Earlier { kept, served };
     let grows = reservation::grows(earlier.limits(registry, key), &desired.claims.limits);
     Ok(
         match grows && desired.may_change(earlier.served.is_some()) {
