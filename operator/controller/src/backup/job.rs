@@ -20,6 +20,7 @@ use super::plan::{self, Plan, Report, Work};
 use super::run::{Halt, beside};
 use super::target::not_found;
 use crate::context::{Context, MANAGER};
+use crate::named::get_named;
 use crate::pod::{Extensions, container_security_context};
 use crate::secrets::{MANAGED_BY, is_missing};
 
@@ -357,7 +358,9 @@ pub async fn check_references(
 ) -> Result<(), Halt> {
     let secrets = beside::<Secret>(context, owner);
     for (name, key) in named_secrets(settings) {
-        let data = secrets.get_opt(name).await?.and_then(|secret| secret.data);
+        let data = get_named(&secrets, name)
+            .await?
+            .and_then(|secret| secret.data);
         if data.is_none_or(|data| !data.contains_key(key)) {
             return Err(Halt::pending(
                 Reason::SecretNotFound,

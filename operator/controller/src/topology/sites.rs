@@ -19,6 +19,7 @@ use super::clusters::ClusterView;
 use super::lending;
 use crate::cluster::certificates::{Certificates, Listener, TlsSecret};
 use crate::explain::chain;
+use crate::named::get_named;
 use crate::names;
 use crate::secrets::{ConnectionDetails, Secrets};
 
@@ -346,7 +347,7 @@ impl Sites {
 
     async fn secret(&self, namespace: &str, name: &str) -> Result<Secret, Obstacle> {
         let api: Api<Secret> = Api::namespaced(self.client.clone(), namespace);
-        let found = api.get_opt(name).await;
+        let found = get_named(&api, name).await;
         let found = found.map_err(|error| not_yet(Reason::SecretNotReadable, &chain(&error)))?;
         let message = format!("Secret {name} does not exist; create it or correct the reference");
         found.ok_or_else(|| not_yet(Reason::SecretNotFound, &message))

@@ -9,6 +9,7 @@ use reconcile::bridge::{Health, Reading, State, admit, payload_limit, restrict};
 use super::build::{self, Inputs};
 use super::{Halt, Reconciliation, observe};
 use crate::difference::hash;
+use crate::named::get_named;
 use crate::topology::clusters::ClusterView;
 use crate::topology::world::NoCluster;
 
@@ -82,7 +83,7 @@ impl Reconciliation<'_> {
         names.extend(spec.client_certificate_secret_name.as_deref());
         let mut secrets = Vec::new();
         for name in names {
-            let Some(secret) = self.owned.api::<Secret>().get_opt(name).await? else {
+            let Some(secret) = get_named(&self.owned.api::<Secret>(), name).await? else {
                 let message =
                     format!("Secret {name} does not exist; create it or correct the reference");
                 return Err(Health::waiting(Reason::SecretNotFound, message).into());
