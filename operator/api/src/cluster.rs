@@ -243,8 +243,8 @@ pub struct ClusterSpec {
          serviceAccountName, annotate that ServiceAccount yourself"
     ))]
     pub pod_template: Option<PodTemplate>,
-    /// PodDisruptionBudget for voluntary disruptions such as node drains. It allows one unavailable broker, and none
-    /// while a restarted broker is catching up.
+    /// PodDisruptionBudget for voluntary disruptions such as node drains. It allows an eviction only if every replicated
+    /// stream keeps its quorum and has caught up.
     #[serde(default)]
     pub pod_disruption_budget: PodDisruptionBudget,
     /// NetworkPolicy for broker pods. Traffic between brokers is always allowed.
