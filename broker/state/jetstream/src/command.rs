@@ -246,9 +246,9 @@ pub enum Restore {
         seq: u64,
         identity: String,
     },
-    /// Makes a stream that is moving to another cluster refuse all further changes.
+    /// Makes a stream that is moving to another cluster, or is about to be replaced, refuse all further changes.
     Freeze,
-    /// Ends a freeze, because the move was cancelled.
+    /// Ends a freeze, because the move or the replacement was cancelled.
     Thaw,
     /// Adds lanes to a consumer that an earlier part restored.
     Lanes(ConsumerProgress),

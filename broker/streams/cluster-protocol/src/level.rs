@@ -59,6 +59,8 @@ features! {
         SnapshotIdPages,
         /// Replicas keep a checksum of what they have applied, and compare it.
         Checksums,
+        /// A frozen stream stays frozen while its replacement is staged. An older leader would thaw it.
+        ReplacementFreeze,
     }
 }
 

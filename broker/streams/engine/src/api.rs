@@ -15,6 +15,7 @@ mod dead_letters;
 pub(crate) mod deletion;
 mod departures;
 mod federated;
+pub(crate) mod freeze;
 pub(crate) mod import;
 mod leaders;
 mod messages;
@@ -203,6 +204,7 @@ const SUBJECTS: &[&str] = &[
 ];
 
 const MOVING: &str = "moving to another cluster";
+const REPLACING: &str = "a restore is replacing it";
 
 /// Calls that only users of the system account may make.
 const SYSTEM_SUBJECTS: &[&str] = &["META.>", "SERVER.>", "ACCOUNT.>"];
@@ -514,7 +516,10 @@ async fn dispatch_to_stream(
             job.payload.len() > "{}".len() && local.replica.is_large(),
             || api.infos.info(local, job),
         ),
-        StreamSnapshot => backups::snapshot(api, local, job),
+        StreamSnapshot => match serde_json::from_slice(&job.payload) {
+            Ok(body) => freeze::request(&api.cluster, local, body),
+            Err(_) => backups::snapshot(api, local, job),
+        },
         StreamPurge => streams::purge(&local.replica, job).await,
         StreamMsgGet => messages::get(local, job).await,
         StreamMsgDelete => messages::delete(&local.replica, job).await,
@@ -538,12 +543,16 @@ async fn dispatch_to_stream(
     }
 }
 
-/// Why a stream that is moving or in conflict refuses a request. Its content can still be inspected and backed up.
+/// Why a stream that is moving, in conflict or being replaced refuses a request. Its content can still be inspected and backed up.
 fn suspension(replica: &Replica, verb: Verb) -> Option<String> {
-    let frozen = || replica.read(|it| it.is_frozen()).then(|| MOVING.to_owned());
+    let is_leaving = || replica.assignment().departure().is_some();
+    let frozen = || {
+        let is_frozen = replica.read(|it| it.is_frozen());
+        is_frozen.then(|| if is_leaving() { MOVING } else { REPLACING }.to_owned())
+    };
     match verb {
         Verb::StreamInfo => None,
-        Verb::StreamSnapshot | Verb::StreamMsgGet => frozen(),
+        Verb::StreamSnapshot | Verb::StreamMsgGet => frozen().filter(|_| is_leaving()),
         _ => {
             let suspension = replica.assignment().suspension();
             suspension.or_else(frozen)
@@ -564,7 +573,7 @@ fn of_stream(
             }
             return match local.replica.failure() {
                 Some(reason) => Err(offline::refusal(request.verb, &reason).into()),
-                None if local.replica.read(|machine| machine.is_complete()) => Ok(local),
+                None if local.replica.read(|it| it.is_complete() || it.is_frozen()) => Ok(local),
                 None if request.verb == Verb::StreamInfo => Ok(local),
                 None => Err(ApiError::stream_restore("stream restore is incomplete").into()),
             };

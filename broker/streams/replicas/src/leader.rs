@@ -47,7 +47,7 @@ use parking_lot::Mutex;
 pub use stream::LocalStream;
 use subscriptions::Subscriptions;
 pub use subscriptions::{DIRECT_GROUP, Requests, ack_subjects};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 pub use updates::Update;
 
@@ -74,6 +74,8 @@ pub struct Leadership {
     /// When it became the leader, nanoseconds since 1970.
     pub since_ns: i64,
     pub inbox: Inbox,
+    /// Asks this leader to stop serving, and to freeze the stream for its staged replacement.
+    pub freeze_requested: Notify,
     consumers: Mutex<Consumers>,
 
     consumer_locks: consumer_lock::ConsumerLocks,
@@ -240,7 +242,7 @@ impl Leader {
     /// Ends the leadership. Unproposed publishes are deferred to the next leader; unhandled requests are returned.
     pub fn stop(mut self, why: End) -> Vec<inbox::Request> {
         drop(self.subscriptions);
-        // The replica still leads if the stream is about to be frozen for a move.
+        // The replica still leads if the stream is about to be frozen.
         let mut consumers = crate::blocking::lock(&self.leadership.consumers);
         consumers.end_deferral();
         consumers.collect(&self.local.replica, &mut self.outbox.progress);
@@ -274,6 +276,7 @@ fn begin(local: &LocalStream) -> Arc<Leadership> {
     let leadership = Arc::new(Leadership {
         since_ns: local.replica.env.now_ns(),
         inbox,
+        freeze_requested: Notify::new(),
         consumers: Mutex::new(Consumers::new(account, mailbox.clone())),
         mailbox,
         consumer_locks: consumer_lock::ConsumerLocks::default(),

@@ -154,6 +154,23 @@ pub struct ReplaceRequest {
     pub weir_replacement: Timestamp,
 }
 
+/// The body of a snapshot request that sends no snapshot, but freezes the stream for its staged replacement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FreezeRequest {
+    /// The creation time of the replacement.
+    pub weir_freeze_for: Timestamp,
+    /// Discard the replacement instead, which ends the freeze.
+    #[serde(default)]
+    pub cancel: bool,
+}
+
+/// The body of the response to a [`FreezeRequest`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct FreezeResponse {
+    pub last_seq: u64,
+}
+
 /// The part of a backup's state that is needed before its data arrives.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]

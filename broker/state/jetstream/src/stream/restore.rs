@@ -28,7 +28,7 @@ pub enum Restoration {
     Begun,
     /// The restore was aborted.
     Abandoned,
-    /// The stream is complete, but refuses changes because it is moving to another cluster.
+    /// The stream is complete, but refuses changes because it is moving to another cluster or is about to be replaced.
     Frozen,
 }
 
@@ -46,7 +46,7 @@ impl StreamMachine {
         self.restoration
     }
 
-    /// Whether the stream is in normal operation: it is neither being restored nor frozen for a move.
+    /// Whether the stream is in normal operation: it is neither being restored nor frozen.
     pub fn is_complete(&self) -> bool {
         self.restoration == Restoration::Complete
     }

@@ -1,7 +1,8 @@
 //! Replaces a live stream by a backup, once all of the backup has been received and accepted.
 //!
 //! A restore request that names the live stream stages the backup beside it. A delete request that names the staged
-//! stream then swaps them in one meta command, so a replacement needs the permissions for both requests.
+//! stream then swaps them in one meta command, so a replacement needs the permissions for both requests. In between,
+//! the client can [freeze](super::freeze) the live stream.
 
 use std::time::Duration;
 

@@ -16,7 +16,7 @@ use task_cpu::when_woken;
 
 use super::{convergence, dead_letters};
 use crate::api::backup::restore;
-use crate::api::{Api, import};
+use crate::api::{Api, freeze, import};
 use crate::router::StreamRoutes;
 
 pub(crate) fn spawn(api: &Arc<Api>, local: Arc<LocalStream>) {
@@ -63,7 +63,7 @@ async fn run(api: Arc<Api>, local: Arc<LocalStream>) {
 }
 
 /// Serves as the leader, and stores the `Leader` in `leader` for the caller to stop. Returns whether it stopped for the
-/// cut-over of a move.
+/// cut-over of a move or of a replacement.
 async fn lead(
     api: &Arc<Api>,
     local: &Arc<LocalStream>,
@@ -73,6 +73,7 @@ async fn lead(
     freezes: bool,
 ) -> bool {
     if !local.replica.is_staged() {
+        Box::pin(freeze::hold(&api.cluster, local, freezes)).await;
         transfer::until_servable(&api.federation, &local.replica, freezes).await;
     }
     // This precedes a restore, which keeps the consumers of its backup.
@@ -96,6 +97,7 @@ async fn lead(
             biased;
             () = dead_letters::run(env, &cluster.meta, &cluster.registry, replica, &leadership) => false,
             () = follow_origin(&cluster.meta, replica, &leadership) => false,
+            () = leadership.freeze_requested.notified() => true,
             is_due = transfer::until_suspended(&api.federation, replica) => is_due,
         }
     };

@@ -19,6 +19,8 @@ const COMMIT_WAIT_MAX: Duration = Duration::from_millis(500);
 pub struct LocalStream {
     pub replica: Arc<Replica>,
     pub(super) leadership: Mutex<Option<Arc<Leadership>>>,
+    /// The group of the last staged replacement for which this replica has committed a freeze.
+    frozen_for: Mutex<Option<u64>>,
 
     pub gets: Gets,
     pub remote_pulls: RemotePulls,
@@ -33,6 +35,7 @@ impl LocalStream {
             gets: Gets::new(&replica),
             replica,
             leadership: Mutex::default(),
+            frozen_for: Mutex::default(),
             remote_pulls: RemotePulls::default(),
             buffered: Arc::default(),
             updates: PendingUpdates::default(),
@@ -42,6 +45,15 @@ impl LocalStream {
     /// Present while this replica leads.
     pub fn leadership(&self) -> Option<Arc<Leadership>> {
         self.leadership.lock().clone()
+    }
+
+    /// Whether the stream stays frozen for as long as the replacement with this group is staged.
+    pub fn is_frozen_for(&self, group: u64) -> bool {
+        *self.frozen_for.lock() == Some(group)
+    }
+
+    pub fn set_frozen_for(&self, group: u64) {
+        *self.frozen_for.lock() = Some(group);
     }
 
     /// Whether everything that this replica has received or proposed is complete.
