@@ -7,6 +7,7 @@ mod jobs;
 mod largest;
 mod lost_objects;
 mod managed;
+mod publishers;
 mod races;
 
 use std::path::{Path, PathBuf};

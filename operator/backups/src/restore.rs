@@ -5,21 +5,21 @@ mod live;
 mod moment;
 mod plan;
 mod probes;
+mod swap;
 
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use client::progress::say;
-use client::snapshot::{self, Upload};
 use client::{ConsumerInfo, code, codes};
 use serde_json::Value;
 
 use crate::account::StreamInfo;
 use crate::format::Index;
-use crate::replay::{self, replay};
+use crate::replay::replay;
 use crate::safety::Safety;
 use crate::{Account, Repository, Wanted, consumer, listed};
-use live::{ATTEMPTS_MAX, Former, RETRY_DELAY, clear, is_used};
+use live::{ATTEMPTS_MAX, Former, GOT_MESSAGES, RETRY_DELAY, clear, is_used};
 use plan::Step;
 
 pub use plan::{Plan, Planned};
@@ -76,7 +76,7 @@ pub struct Restored {
     pub streams: u64,
     /// After the streams' limits were applied.
     pub messages: u64,
-    /// The backups of the streams that were deleted and not put back. Each attempt makes its own, of the streams that are left.
+    /// The backups of the streams that were replaced. Each attempt makes its own, of the streams that are left.
     pub safety_backup_ids: BTreeSet<String>,
     pub warnings: Vec<String>,
 }
@@ -130,6 +130,7 @@ impl<'a> Restore<'a> {
         {
             bail!("stream {} already exists", conflict.stream);
         }
+        self.check_freezing().await?;
         self.check_placement().await?;
         let steps = std::mem::take(&mut self.steps);
         let unsaved = steps.iter().filter(|step| {
@@ -214,76 +215,56 @@ impl<'a> Restore<'a> {
         step.conflict.is_some() && !self.options.skips_safety_backup
     }
 
-    /// Updates the safety backup. Returns the live stream, and the data needed to put it back.
-    async fn save_live(&mut self, step: &Step<'_>) -> Result<(Option<StreamInfo>, Option<Former>)> {
-        let (account, name) = (step.account, &step.stream.name);
-        // Save it again, because restoring the earlier streams may have taken long.
-        if self.needs_saving(step)
-            && let Some(live) = account.stream(name).await?
-            && self
-                .safety
-                .stream(account, name)
-                .map(|saved| saved.last_seq)
-                != Some(live.state.last_seq)
-        {
-            self.safety
-                .save(self.repository, &[(account, &step.stream)])
-                .await?;
-        }
-        let live = account.stream(name).await?;
-        let former = match &live {
-            Some(live) if !is_used(live) => {
-                let former = Former::of_empty(account, name).await;
-                Some(former.context("cannot save the empty stream that is in the way")?)
-            }
-            _ => self
-                .safety
-                .stream(account, name)
-                .cloned()
-                .map(Former::Saved),
-        };
-        Ok((live, former))
-    }
-
     async fn run_step(
         &mut self,
         step: &Step<'_>,
         adapt: impl Fn(&mut Value),
     ) -> Result<StreamInfo> {
-        let (account, name, label) = (step.account, &step.stream.name, step.label());
-        let interruption = &self.repository.interruption;
+        let repository = self.repository;
         let preparation = async {
             let index = self.adapted_index(step, adapt).await?;
-            Ok((index, self.save_live(step).await?))
+            Ok((index, step.account.stream(&step.stream.name).await?))
         };
-        let (index, (live, former)) = interruption.cancels(preparation).await?;
-        let approved = step.conflict.as_ref().map(|conflict| &conflict.created);
-        if let Some(live) = live.as_ref().filter(|live| Some(&live.created) == approved) {
-            if let Some(info) = self.replace(step, &index, &live.created).await? {
-                self.check_scheduling(step, &index).await;
-                return Ok(info);
+        let (index, live) = repository.interruption.cancels(preparation).await?;
+        let info = match live {
+            None => self.restore(step, &index).await?,
+            Some(live) => {
+                ensure!(step.approves(&live) || !is_used(&live), GOT_MESSAGES);
+                match self.replace(step, &index, &live).await? {
+                    Some(info) => info,
+                    None => self.delete_and_restore(step, &index, &live).await?,
+                }
             }
-            say(
-                &label,
-                "the server cannot receive a replacement beside the live stream, so that is deleted first",
-            );
-        }
-        // Print the safety backup's ID now, because it is the only trace if the process is killed.
-        if let (Some(Former::Saved(_)), Some(id)) = (&former, self.safety.id()) {
-            say(
-                &label,
-                format_args!("replacing it; restoring backup {id} undoes that"),
-            );
-        }
-        let error = match self.restore(step, &index).await {
-            Ok(info) => {
-                self.check_scheduling(step, &index).await;
-                return Ok(info);
+        };
+        self.check_scheduling(step, &index).await;
+        Ok(info)
+    }
+
+    /// Replaces a stream that is empty, or whose safety backup the user has waived. An empty one is put back on a failure.
+    async fn delete_and_restore(
+        &self,
+        step: &Step<'_>,
+        index: &Index,
+        live: &StreamInfo,
+    ) -> Result<StreamInfo> {
+        let account = step.account;
+        let name = &step.stream.name;
+        let label = step.label();
+        let former = match is_used(live) {
+            true => None,
+            false => {
+                let saving = Former::of_empty(account, name);
+                let former = self.repository.interruption.cancels(saving).await;
+                Some(former.context("cannot save the empty stream that is in the way")?)
             }
+        };
+        say(
+            &label,
+            "the server cannot receive a replacement beside the live stream, so that is deleted first; if this restore is killed, run it again",
+        );
+        let error = match self.restore(step, index).await {
+            Ok(info) => return Ok(info),
             Err(error) => error,
-        };
-        let Some(live) = live else {
-            return Err(error);
         };
         if let Ok(Some(now)) = account.stream(name).await
             && now.created == live.created
@@ -294,65 +275,12 @@ impl<'a> Restore<'a> {
             return Err(error.context("the former stream was deleted without a safety backup"));
         };
         say(&label, "putting the former stream back");
-        Err(match former.put_back(self.repository, step).await {
+        Err(match former.put_back(step).await {
             Ok(()) => error.context("the former stream was put back"),
-            Err(cause) => {
-                self.add_deleted(step);
-                error.context(format!(
-                    "the former stream was deleted and cannot be put back ({cause:#})"
-                ))
-            }
+            Err(cause) => error.context(format!(
+                "the former stream was deleted and cannot be put back ({cause:#})"
+            )),
         })
-    }
-
-    /// Restores the backup beside the live stream, and then swaps them. `None` if the server cannot do that.
-    async fn replace(
-        &mut self,
-        step: &Step<'_>,
-        index: &Index,
-        created: &str,
-    ) -> Result<Option<StreamInfo>> {
-        let (repository, api, stream) = (self.repository, &step.account.api, &step.stream);
-        let staging = async {
-            let size = replay::size_of(stream, index, step.last_seq);
-            let Some(upload) =
-                Upload::stage(api, &stream.name, index.config.json(), &size, created).await?
-            else {
-                return Ok(None);
-            };
-            let sent = replay::send(
-                repository,
-                upload,
-                stream,
-                index,
-                step.last_seq,
-                step.chunk_bytes,
-            );
-            let staged = sent.await?.finish().await?;
-            // The live stream has taken publishes meanwhile.
-            self.save_live(step).await?;
-            Ok(Some(staged))
-        };
-        let staged = repository.interruption.cancels(staging).await;
-        let outcome = match staged.as_ref().err().and_then(code) {
-            Some(
-                codes::INSUFFICIENT_MEMORY | codes::INSUFFICIENT_STORAGE | codes::NO_SUITABLE_PEERS,
-            ) => {
-                "the live stream is unchanged, and the brokers must hold both it and its replacement; add capacity, or delete the stream and restore it then"
-            }
-            _ => "the live stream is unchanged",
-        };
-        let Some(staged) = staged.context(outcome)? else {
-            return Ok(None);
-        };
-        if let Some(id) = self.safety_backup_of(step) {
-            say(
-                &step.label(),
-                format_args!("replacing it; restoring backup {id} undoes that"),
-            );
-        }
-        snapshot::replace(api, &staged).await?;
-        Ok(Some(staged))
     }
 
     /// Fails if the cluster cannot place a replacement stream, because it might then refuse to take the old one back
@@ -437,7 +365,9 @@ impl<'a> Restore<'a> {
     }
 
     async fn restore(&self, step: &Step<'_>, index: &Index) -> Result<StreamInfo> {
-        let approved = step.conflict.as_ref().map(|conflict| &*conflict.created);
+        // A stream that needs a safety backup is only ever swapped.
+        let waived = step.conflict.as_ref().filter(|_| !self.needs_saving(step));
+        let approved = waived.map(|conflict| &*conflict.created);
         let mut attempts = 0;
         loop {
             clear(step.account, &step.stream.name, approved).await?;

@@ -14,6 +14,7 @@ mod endpoint;
 mod error;
 pub mod fields;
 mod flags;
+pub mod freeze;
 mod info;
 mod login;
 pub mod payload;

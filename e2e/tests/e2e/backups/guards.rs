@@ -330,8 +330,9 @@ async fn a_stream_whose_replacement_is_refused_stays() {
 async fn a_stream_survives_a_restore_that_fails_after_it_has_begun() {
     for (is_empty, can_stage, outcome) in [
         (false, true, "the live stream is unchanged"),
-        (false, false, "was put back"),
-        (true, true, "was put back"),
+        (false, false, "cannot freeze the stream"),
+        (true, true, "the live stream is unchanged"),
+        (true, false, "was put back"),
     ] {
         let site = Site::start().await;
         site.stream(json!({})).await;

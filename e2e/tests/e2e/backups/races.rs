@@ -1,15 +1,24 @@
 //! Events at a chosen step of a backup or restore. The command's requests pass through the test, which holds one back.
 
+use std::time::Duration;
+
 use async_nats::{Client, Message, Subscriber};
 use e2e::until;
+use e2e::upgrade::try_api;
 use futures::StreamExt as _;
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use tokio::process::Child;
 
 use super::conservation::JOBS;
+use super::publishers::{is_acknowledged, safety_backup};
 use super::{Site, assert_says, output_of, signal};
 
 const PREFIX: &str = "$JS.relay.API.";
+
+fn is_freeze(request: &Message) -> bool {
+    String::from_utf8_lossy(&request.payload).contains("weir_freeze_for")
+}
 
 /// Serves the JetStream API in the domain `relay`.
 struct Relay {
@@ -56,6 +65,16 @@ impl Relay {
         self.hold("STREAM.RESTORE.S").await
     }
 
+    /// Holds the request that freezes `S` once its replacement is staged.
+    async fn hold_freeze(&mut self) -> Message {
+        let mut request = self.hold("STREAM.RESTORE.S").await;
+        while !is_freeze(&request) {
+            self.forward(request).await;
+            request = self.hold("STREAM.SNAPSHOT.S").await;
+        }
+        request
+    }
+
     async fn forward(&self, mut request: Message) {
         if !self.can_stage && request.subject.contains(".STREAM.RESTORE.") {
             let mut body: Value = serde_json::from_slice(&request.payload).unwrap();
@@ -81,7 +100,7 @@ impl Relay {
     async fn outrun_snapshots(&mut self, site: &Site) -> ! {
         loop {
             let request = self.hold("STREAM.SNAPSHOT.S").await;
-            if request.payload.is_empty() {
+            if request.payload.is_empty() || is_freeze(&request) {
                 self.forward(request).await;
                 continue;
             }
@@ -179,16 +198,17 @@ pub(super) async fn replace_without_staging(site: &Site) -> Result<String, Strin
     }
 }
 
-/// Sends the signal to a restore that has deleted `S`, and whose replacement the server awaits. Returns the former contents,
+/// Sends the signal to a restore that has deleted an empty `S`, and whose replacement the server awaits. Returns the former contents,
 /// and the output.
 async fn interrupt_restore(site: &Site, with: Signal) -> (Value, String) {
     site.stream(json!({})).await;
     site.call("STREAM.CREATE.T", json!({"name": "T"})).await;
     site.publish(1..=5).await;
+    site.client.request("T", "x".into()).await.unwrap();
     site.back_up("").await;
     site.call("STREAM.DELETE.T", Value::Null).await;
-    site.publish(6..=8).await;
-    site.consume(&[true, false]).await;
+    site.call("STREAM.DELETE.S", Value::Null).await;
+    site.stream(json!({})).await;
     let contents = site.contents().await;
 
     let mut relay = Relay::without_staging(site).await;
@@ -226,6 +246,8 @@ async fn a_stream_is_put_back_over_the_part_that_was_restored() {
     site.stream(json!({})).await;
     site.publish(1..=5).await;
     site.back_up("").await;
+    site.call("STREAM.DELETE.S", Value::Null).await;
+    site.stream(json!({})).await;
     let contents = site.contents().await;
     let mut relay = Relay::without_staging(&site).await;
     let restore = site.spawn("restore repo -s SERVER --domain relay --replace");
@@ -241,13 +263,17 @@ async fn a_stream_is_put_back_over_the_part_that_was_restored() {
 }
 
 #[tokio::test]
-#[ignore = "slow: .ci/full test-slow"]
-async fn a_killed_restore_and_the_next_one_name_the_safety_backup() {
+async fn the_restore_of_an_absent_stream_names_its_safety_backup() {
     let site = Site::start().await;
-    let (contents, said) = interrupt_restore(&site, Signal::KILL).await;
-    let (_, rest) = said.split_once("restoring backup ").unwrap();
-    let (safety, _) = rest.split_once(' ').unwrap();
-    let said = replace_without_staging(&site).await.unwrap();
+    site.stream(json!({})).await;
+    site.publish(1..=5).await;
+    site.back_up("").await;
+    site.publish(6..=8).await;
+    let contents = site.contents().await;
+    let replaced = site.restore("--replace").await.unwrap();
+    let safety = safety_backup(&replaced);
+    site.call("STREAM.DELETE.S", Value::Null).await;
+    let said = site.restore("--replace").await.unwrap();
     assert_says(&said, &format!("safety backup {safety} has"));
     assert_says(&said, "default/S (8 messages)");
     let undo = format!("--replace --backup {safety}");
@@ -290,7 +316,7 @@ async fn a_killed_replacement_leaves_the_live_stream_in_service() {
     let (id, saved) = (site.back_up("").await, site.contents().await);
     let mut relay = Relay::start(&site).await;
     let restore = site.spawn("restore repo -s SERVER --domain relay --replace");
-    relay.hold("STREAM.DELETE.S").await;
+    relay.hold_freeze().await;
     signal(&restore, Signal::KILL);
     site.publish([6]).await;
     assert_eq!(site.contents().await["last_seq"], 6);
@@ -308,6 +334,90 @@ async fn a_killed_replacement_leaves_the_live_stream_in_service() {
     let site = site.restarted("").await;
     assert_eq!(site.contents().await, saved);
     assert_eq!(site.call("INFO", Value::Null).await["streams"], 1);
+}
+
+/// Backs `S` up with five messages, and starts to replace it. The sixth arrives just before the freeze.
+async fn begin_freeze(site: &Site) -> (Relay, Child) {
+    site.stream(json!({})).await;
+    site.publish(1..=5).await;
+    site.back_up("").await;
+    let mut relay = Relay::start(site).await;
+    let restore = site.spawn("restore repo -s SERVER --domain relay --replace");
+    let request = relay.hold_freeze().await;
+    site.publish([6]).await;
+    relay.forward(request).await;
+    (relay, restore)
+}
+
+#[tokio::test]
+async fn a_publish_before_the_freeze_is_saved_and_one_after_it_is_refused() {
+    let site = Site::start().await;
+    let (mut relay, restore) = begin_freeze(&site).await;
+    let swap = relay.hold("STREAM.DELETE.S").await;
+    assert!(!is_acknowledged(&site.client, "s.7").await);
+    relay.forward(swap).await;
+    let said = tokio::select! {
+        said = output_of(restore) => said.unwrap(),
+        never = relay.forward_all() => never,
+    };
+    let undo = format!("--replace --backup {}", safety_backup(&said));
+    site.restore(&undo).await.unwrap();
+    assert_eq!(site.contents().await["last_seq"], 6);
+}
+
+#[tokio::test]
+async fn an_interrupted_restore_ends_its_freeze() {
+    let site = Site::start().await;
+    let (mut relay, restore) = begin_freeze(&site).await;
+    relay.hold("STREAM.SNAPSHOT.S").await;
+    signal(&restore, Signal::TERM);
+    let said = tokio::select! {
+        said = output_of(restore) => said.unwrap_err(),
+        never = relay.forward_all() => never,
+    };
+    assert_says(&said, "the live stream is unchanged");
+    until("the stream accepts publishes", async || {
+        let is_stored = is_acknowledged(&site.client, "s.7").await;
+        is_stored.then_some(()).ok_or("refused")
+    })
+    .await;
+    site.call("STREAM.MSG.GET.S", json!({"last_by_subj": "s.6"}))
+        .await;
+}
+
+#[tokio::test]
+async fn a_restore_continues_after_one_that_was_killed_during_its_freeze() {
+    let site = Site::start().await;
+    let (mut relay, restore) = begin_freeze(&site).await;
+    relay.hold("STREAM.DELETE.S").await;
+    signal(&restore, Signal::KILL);
+    let said = site.restore("--replace").await.unwrap();
+    assert_eq!(site.contents().await["last_seq"], 5);
+    let undo = format!("--replace --backup {}", safety_backup(&said));
+    site.restore(&undo).await.unwrap();
+    assert_eq!(site.contents().await["last_seq"], 6);
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn the_freeze_of_a_killed_restore_ends_by_itself_and_a_late_swap_fails() {
+    let site = Site::start().await;
+    let (mut relay, restore) = begin_freeze(&site).await;
+    let swap = relay.hold("STREAM.DELETE.S").await;
+    signal(&restore, Signal::KILL);
+    let thawed = async {
+        while !is_acknowledged(&site.client, "s.7").await {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(120), thawed)
+        .await
+        .unwrap();
+    let swap: Value = serde_json::from_slice(&swap.payload).unwrap();
+    let refusal = try_api(&site.client, "STREAM.DELETE.S", &swap).await;
+    assert_says(&refusal.unwrap_err(), "has been discarded");
+    site.call("STREAM.MSG.GET.S", json!({"last_by_subj": "s.6"}))
+        .await;
 }
 
 #[tokio::test]

@@ -1,22 +1,23 @@
-//! Deletes the live stream that is in a restore's way, and puts it back if the restore fails or is interrupted.
+//! Deletes the live stream that is in a restore's way, and puts an empty one back if the restore fails or is interrupted.
 //!
-//! This is for streams that have never held a message, and for servers that cannot stage a replacement.
+//! This is for servers that cannot [swap](super::swap) streams, and only for a stream that has never held a message, or whose
+//! safety backup the user has waived.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use client::snapshot::{Download, Upload};
 use client::{RequestError, code, codes};
+use jetstream_api::keys::DEAD_LETTERS_FROM;
 use jetstream_api::timestamp::Timestamp;
 use serde_json::{Value, json};
 
 use super::plan::Step;
+use crate::Account;
 use crate::account::StreamInfo;
-use crate::format::Stream;
-use crate::replay::replay;
-use crate::{Account, Repository};
 
-const GOT_MESSAGES: &str = "it has received messages since the restore began, and is left as it is";
+pub(super) const GOT_MESSAGES: &str =
+    "it has received messages since the restore began, and is left as it is";
 /// The attempts to restore under a name that is taken. A server keeps an unfinished restore's stream for about 4 s, and
 /// an operator may recreate the stream after its deletion.
 pub(super) const ATTEMPTS_MAX: u32 = 15;
@@ -24,12 +25,10 @@ pub(super) const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The size limit for the snapshot of a stream without messages, which is kept in memory.
 const EMPTY_SNAPSHOT_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// The data needed to put a deleted stream back.
-pub(super) enum Former {
-    /// Its entry in the safety backup.
-    Saved(Stream),
-    /// The configuration and snapshot of a stream that has never held a message. It needs no write to the repository.
-    Empty(Value, Vec<u8>),
+/// The data needed to put back a deleted stream that has never held a message. It needs no write to the repository.
+pub(super) struct Former {
+    config: Value,
+    snapshot: Vec<u8>,
 }
 
 pub(super) fn is_used(stream: &StreamInfo) -> bool {
@@ -79,15 +78,16 @@ impl Former {
                 "its consumers take more than {EMPTY_SNAPSHOT_BYTES_MAX} bytes"
             );
         }
-        Ok(Former::Empty(info.config.json().clone(), snapshot))
+        let config = info.config.json().clone();
+        Ok(Former { config, snapshot })
     }
 
-    pub async fn put_back(&self, repository: &Repository, step: &Step<'_>) -> Result<()> {
+    pub async fn put_back(&self, step: &Step<'_>) -> Result<()> {
         let may_pass = |error: &RequestError| {
             error.is_transient() || error.code() == Some(codes::RESTORED_STREAM_EXISTS)
         };
         for _ in 1..ATTEMPTS_MAX {
-            match self.send(repository, step).await {
+            match self.send(step).await {
                 Err(error) if error.downcast_ref().is_some_and(may_pass) => {}
                 outcome => return outcome,
             }
@@ -99,33 +99,16 @@ impl Former {
                 .await
                 .ok();
         }
-        self.send(repository, step).await
+        self.send(step).await
     }
 
-    async fn send(&self, repository: &Repository, step: &Step<'_>) -> Result<()> {
-        let (account, chunk_bytes) = (step.account, step.chunk_bytes);
-        let upload = match self {
-            Former::Saved(stream) => {
-                let index = repository.index(stream).await?;
-                replay(
-                    repository,
-                    account,
-                    stream,
-                    &index,
-                    stream.last_seq,
-                    chunk_bytes,
-                )
-                .await?
-            }
-            Former::Empty(config, snapshot) => {
-                let state = json!({});
-                let upload = Upload::begin(&account.api, &step.stream.name, config, &state).await?;
-                for chunk in snapshot.chunks(chunk_bytes) {
-                    upload.send(chunk.to_vec().into()).await?;
-                }
-                upload
-            }
-        };
+    async fn send(&self, step: &Step<'_>) -> Result<()> {
+        let state = json!({});
+        let upload =
+            Upload::begin(&step.account.api, &step.stream.name, &self.config, &state).await?;
+        for chunk in self.snapshot.chunks(step.chunk_bytes) {
+            upload.send(chunk.to_vec().into()).await?;
+        }
         upload.finish().await.map(drop)
     }
 }
@@ -139,6 +122,13 @@ pub(super) async fn clear(account: &Account, name: &str, approved: Option<&str>)
         return account.api.delete_stream(name).await;
     }
     ensure!(!is_used(&found), GOT_MESSAGES);
+    let is_fed_by_streams = found.config.mirror.is_some()
+        || !found.config.sources.is_empty()
+        || found.config.metadata.contains_key(DEAD_LETTERS_FROM);
+    ensure!(
+        !is_fed_by_streams,
+        "it can receive messages from other streams at any moment, and cannot be frozen; delete it, and run the restore again"
+    );
     if found.config.subjects.is_empty() || found.config.sealed {
         return account.api.delete_stream(name).await;
     }

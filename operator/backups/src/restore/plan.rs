@@ -471,6 +471,12 @@ impl Step<'_> {
         format!("{}/{}", self.account.name, self.stream.name)
     }
 
+    /// Whether this is the stream with messages that the plan replaces.
+    pub fn approves(&self, live: &StreamInfo) -> bool {
+        let conflict = self.conflict.as_ref();
+        conflict.is_some_and(|it| it.created == live.created)
+    }
+
     /// The size of the request that restores the stream or puts the live one back, whichever is larger.
     fn request_bytes(&self) -> usize {
         let live = self.existing.as_ref().map(|found| &found.config);
