@@ -1,6 +1,5 @@
 //! Starts the HTTP monitoring endpoints, and collects the facts that they and the system services report.
 
-use std::fmt::Debug;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -248,7 +247,7 @@ pub fn serve(
 }
 
 fn spawn(
-    listener: impl Listener<Addr: Debug>,
+    listener: impl Listener<Addr = SocketAddr>,
     sources: Arc<Sources>,
     base_path: String,
     hub: &Arc<Hub>,

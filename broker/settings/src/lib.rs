@@ -24,6 +24,7 @@
 
 mod digest;
 pub mod flags;
+pub mod monitor_login;
 mod nkey;
 pub mod options;
 pub mod placeholders;

@@ -33,6 +33,7 @@ mod logins;
 mod memory;
 mod messages;
 mod migrate;
+mod monitor_login;
 mod moving;
 mod mqtt_access;
 mod mqtt_backpressure;

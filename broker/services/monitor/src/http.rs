@@ -1,17 +1,19 @@
 //! The HTTP service.
 
-use std::fmt::Debug;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::{RawQuery, State};
 use axum::http::{HeaderValue, Response, StatusCode, Uri, header};
+use axum::middleware::from_fn_with_state;
 use axum::response::IntoResponse;
 use axum::routing::any;
 use axum::serve::Listener;
 use serde::Serialize;
 
+use crate::access::{self, Peer};
 use crate::limits::LimitedListener;
 use crate::options::{
     AccountStatzOptions, AccountzOptions, ConnzOptions, GatewayzOptions, HealthzOptions,
@@ -25,13 +27,14 @@ use crate::{
 };
 
 /// Serves the endpoints under `base_path` until `shutdown` resolves.
-pub async fn serve<L: Listener<Addr: Debug>>(
+pub async fn serve<L: Listener<Addr = SocketAddr>>(
     listener: L,
     sources: Arc<Sources>,
     base_path: &str,
     shutdown: impl Future<Output = ()> + Send + 'static,
 ) -> std::io::Result<()> {
-    axum::serve(LimitedListener::new(listener), router(&sources, base_path))
+    let service = router(&sources, base_path).into_make_service_with_connect_info::<Peer>();
+    axum::serve(LimitedListener::new(listener), service)
         .with_graceful_shutdown(shutdown)
         .await
 }
@@ -118,7 +121,7 @@ const PAGES: &[(&str, Page)] = &[
 
 /// The router with all endpoints, also used for TLS listeners. Pages are read-only, so they respond to every HTTP
 /// method.
-pub fn router(sources: &Arc<Sources>, base_path: &str) -> Router {
+fn router(sources: &Arc<Sources>, base_path: &str) -> Router {
     let base = base_path.trim_matches('/');
     let base = if base.is_empty() {
         String::new()
@@ -155,6 +158,7 @@ pub fn router(sources: &Arc<Sources>, base_path: &str) -> Router {
     router
         .route(&format!("{base}/"), any(index))
         .fallback(async |uri: Uri| elsewhere(&uri))
+        .layer(from_fn_with_state((sources.clone(), base), access::guard))
         .with_state(sources.clone())
 }
 

@@ -18,6 +18,7 @@
 //!
 //! Start with [`varz::varz`], then `http`.
 
+mod access;
 pub mod accountz;
 mod certificate;
 mod claims;
@@ -58,7 +59,7 @@ pub mod varz;
 pub use axum::serve::Listener;
 pub use claims::claims;
 pub use feature_flags::FeatureFlags;
-pub use http::{router, serve};
+pub use http::serve;
 pub use profiling::serve_profiles;
 pub use query::BadRequest;
 pub use response::Encoded;

@@ -1,4 +1,4 @@
-//! Limits the resources that connections to a monitoring port can hold. The port has no authentication.
+//! Limits the resources that connections to a monitoring port can hold. Connecting needs no login.
 
 use std::collections::VecDeque;
 use std::io;
