@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use anyhow::Context as _;
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::ListParams;
 use kube::{Api, Client};
 
@@ -141,6 +141,30 @@ impl World {
     ) -> anyhow::Result<String> {
         let page = format!("/api/v1/namespaces/{namespace}/pods/{pod}:{port}/proxy/{path}");
         kubectl(&["get", "--raw", &page]).await
+    }
+
+    /// A monitoring page of a broker, with the operator's login if the Cluster requires one. The API server passes no login on.
+    pub async fn broker_page(
+        &self,
+        namespace: &str,
+        pod: &str,
+        path: &str,
+    ) -> anyhow::Result<String> {
+        let pods: Api<Pod> = Api::namespaced(self.client.clone(), namespace);
+        let pod = pods.get(pod).await?;
+        let labels = pod.metadata.labels.unwrap_or_default();
+        let cluster = labels.get("weir.dev/cluster").context("not a broker")?;
+        let secrets: Api<Secret> = Api::namespaced(self.client.clone(), namespace);
+        let config = secrets.get(&format!("{cluster}-config")).await?;
+        let token = config.data.unwrap_or_default().remove("monitor-token");
+        let token = String::from_utf8(token.unwrap_or_default().0)?;
+        let address = pod.status.and_then(|status| status.pod_ip);
+        let address = address.context("a broker has no address")?;
+        let request = format!("GET /{path} HTTP/1.0\r\nAuthorization: Bearer {token}\r\n\r\n");
+        let sending = e2e::http::send((address.as_str(), 8222), &request);
+        let response = tokio::time::timeout(SOON, sending).await??;
+        anyhow::ensure!(response.status == 200, "/{path}: {}", response.body);
+        Ok(response.body)
     }
 
     /// A connection with the credentials of a User.

@@ -43,6 +43,7 @@ mod links;
 mod logins;
 mod maintenance;
 mod memory_limit;
+mod monitor_login;
 mod nodes;
 mod observe;
 mod overrides;

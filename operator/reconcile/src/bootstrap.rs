@@ -123,6 +123,12 @@ impl Roots {
         Secret::new(data_encoding::HEXLOWER.encode(&digest))
     }
 
+    /// The operator's login on the brokers' monitoring port. Operators of different releases must derive the same one.
+    pub fn monitor_token(&self) -> Secret {
+        let digest = Sha256::digest(format!("weir monitor token {}", self.operator.seed()));
+        Secret::new(data_encoding::HEXLOWER.encode(&digest))
+    }
+
     /// The operator's public key, with which servers verify account JWTs.
     pub fn operator_key(&self) -> String {
         self.operator.public_key()

@@ -10,6 +10,8 @@ use rustls::RootCertStore;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
+use crate::Secret;
+
 /// The timeout of one request. A broker queries its peers before it reports whether it can be stopped.
 const TIMEOUT: Duration = Duration::from_secs(4);
 /// The size limit of a response. The largest response, for a rebalance, lists a broker's streams.
@@ -35,18 +37,20 @@ pub enum Error {
     NotUnderstood(String),
 }
 
-/// Reads a JSON page. `also` is a status code to accept besides 200.
+/// Reads a JSON page, with a bearer token if there is one. `also` is a status code to accept besides 200.
 ///
 /// # Errors
 /// If the request fails, or the response has another status or is invalid.
 pub async fn read<T: DeserializeOwned>(
     address: IpAddr,
     port: u16,
+    token: Option<&Secret>,
     path: &str,
     also: u16,
 ) -> Result<T, Error> {
     read_at_most(
         SocketAddr::new(address, port),
+        token,
         path,
         also,
         MAX_RESPONSE_BYTES,
@@ -59,7 +63,7 @@ pub async fn read<T: DeserializeOwned>(
 /// # Errors
 /// If the request fails, or the status is not 200.
 pub async fn read_text(address: SocketAddr, path: &str) -> Result<String, Error> {
-    match timeout(TIMEOUT, fetch(address, path, MAX_RESPONSE_BYTES))
+    match timeout(TIMEOUT, fetch(address, None, path, MAX_RESPONSE_BYTES))
         .await
         .map_err(|_| Error::Timeout)??
     {
@@ -70,11 +74,12 @@ pub async fn read_text(address: SocketAddr, path: &str) -> Result<String, Error>
 
 pub(crate) async fn read_at_most<T: DeserializeOwned>(
     address: SocketAddr,
+    token: Option<&Secret>,
     path: &str,
     also: u16,
     bytes: usize,
 ) -> Result<T, Error> {
-    let (status, body) = timeout(TIMEOUT, fetch(address, path, bytes))
+    let (status, body) = timeout(TIMEOUT, fetch(address, token, path, bytes))
         .await
         .map_err(|_| Error::Timeout)??;
     if status != 200 && status != also {
@@ -83,11 +88,19 @@ pub(crate) async fn read_at_most<T: DeserializeOwned>(
     serde_json::from_slice(&body).map_err(|error| Error::NotUnderstood(error.to_string()))
 }
 
-async fn fetch(address: SocketAddr, path: &str, bytes: usize) -> Result<(u16, Vec<u8>), Error> {
-    let request = CLIENT
+async fn fetch(
+    address: SocketAddr,
+    token: Option<&Secret>,
+    path: &str,
+    bytes: usize,
+) -> Result<(u16, Vec<u8>), Error> {
+    let mut request = CLIENT
         .get(format!("http://{address}{path}"))
         .header(header::ACCEPT, "application/json")
         .header(header::CONNECTION, "close");
+    if let Some(token) = token {
+        request = request.bearer_auth(token.expose());
+    }
     let response = request.send().await;
     let response = response.map_err(|error| failed(&error.without_url()))?;
     let status = response.status().as_u16();
@@ -123,7 +136,10 @@ mod tests {
                 .expect("it is sent");
             request.lines().next().unwrap_or_default().to_owned()
         };
-        tokio::join!(serve, read(address.ip(), address.port(), "/safez", 503))
+        tokio::join!(
+            serve,
+            read(address.ip(), address.port(), None, "/safez", 503)
+        )
     }
 
     #[tokio::test]

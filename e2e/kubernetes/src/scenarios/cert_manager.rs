@@ -18,7 +18,7 @@ async fn expiries(world: &World) -> anyhow::Result<Vec<Value>> {
     let mut all = Vec::new();
     for pod in world.brokers_of(NAMESPACE, NAME).await? {
         let varz: Value =
-            serde_json::from_str(&world.page(NAMESPACE, name_of(&pod), 8222, "varz").await?)?;
+            serde_json::from_str(&world.broker_page(NAMESPACE, name_of(&pod), "varz").await?)?;
         all.extend([&varz, &varz["cluster"]].map(|it| it["tls_cert_not_after"].clone()));
     }
     ensure!(all.iter().all(Value::is_string), "{all:?}");

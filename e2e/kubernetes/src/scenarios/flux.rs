@@ -77,7 +77,7 @@ async fn broker_streams(world: &World, count: u64) {
         &format!("the brokers have {count} streams"),
         async || {
             let page: Value =
-                serde_json::from_str(&world.page("messaging", "main-0", 8222, "jsz").await?)?;
+                serde_json::from_str(&world.broker_page("messaging", "main-0", "jsz").await?)?;
             ensure!(page["streams"] == count, "{page}");
             Ok(())
         },

@@ -88,7 +88,7 @@ async fn has_websocket(world: &World, expected: bool) {
     let pod = format!("{CLUSTER_NAME}-0");
     let endpoint = "jsonpath={.status.endpoints.websocket}";
     wait(LATER, "the broker has the expected listeners", async || {
-        let varz: Value = serde_json::from_str(&world.page(NAMESPACE, &pod, 8222, "varz").await?)?;
+        let varz: Value = serde_json::from_str(&world.broker_page(NAMESPACE, &pod, "varz").await?)?;
         let listens = varz["websocket"]["port"] == 8080;
         let url = kubectl(&["get", "wcl", CLUSTER_NAME, "-n", NAMESPACE, "-o", endpoint]).await?;
         ensure!(

@@ -10,7 +10,7 @@ use super::Outcome;
 use crate::objects::{LATER, SOON, wait};
 use crate::programs::run;
 use crate::prometheus::{Prometheus, Target};
-use crate::world::{World, name_of, node_of};
+use crate::world::{NAMESPACE, World, name_of, node_of};
 
 const RULES: &str = "charts/weir/files/alerts.yaml";
 /// What the rules wait for and what is here instead, so that nobody has to wait for minutes, write
@@ -49,9 +49,21 @@ pub async fn metrics(world: &mut World) -> anyhow::Result<Outcome> {
         Ok(())
     })
     .await;
+    other_pages_need_a_login(world).await?;
     Ok(Outcome::Passed(format!(
         "{brokers} brokers and the operator that leads; promtool accepts the rules and their tests"
     )))
+}
+
+async fn other_pages_need_a_login(world: &World) -> anyhow::Result<()> {
+    for pod in world.brokers().await? {
+        let address = pod.status.as_ref().and_then(|it| it.pod_ip.as_deref());
+        let address = address.context("a broker has no address")?;
+        let response = e2e::http::get((address, 8222), "/jsz?streams=true").await?;
+        ensure!(response.status == 401, "/jsz is open: {}", response.body);
+        world.broker_page(NAMESPACE, name_of(&pod), "jsz").await?;
+    }
+    Ok(())
 }
 
 pub async fn alerts(world: &mut World) -> anyhow::Result<Outcome> {

@@ -240,7 +240,8 @@ pub async fn causes(world: &mut World) -> anyhow::Result<Outcome> {
     let key = account["status"]["publicKey"].as_str().context("no key")?;
     // What KEDA's scaler asks and reads.
     let query = format!("jsz?acc={key}&config=true&consumers=true");
-    let page: Value = serde_json::from_str(&world.page(space.name, "main-0", 8222, &query).await?)?;
+    let page: Value =
+        serde_json::from_str(&world.broker_page(space.name, "main-0", &query).await?)?;
     let details = &page["account_details"][0];
     let pending = &details["stream_detail"][0]["consumer_detail"][0]["num_pending"];
     ensure!(details["id"] == key && *pending == 1, "{page}");

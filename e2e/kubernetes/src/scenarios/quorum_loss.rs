@@ -330,7 +330,7 @@ impl Site<'_> {
                 let broker = name_of(&pod);
                 let page = self
                     .world
-                    .page(self.namespace, broker, 8222, "quorumz?streams=10")
+                    .broker_page(self.namespace, broker, "quorumz?streams=10")
                     .await?;
                 let report: Value = serde_json::from_str(&page)?;
                 ensure!(report["under_replicated"] == 0, "{broker}: {report}");

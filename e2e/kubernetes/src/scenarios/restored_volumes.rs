@@ -20,7 +20,6 @@ const NAMESPACE: &str = "restored-volumes";
 const RESTORED: [&str; 2] = ["main-0", "main-1"];
 const WITNESS: &str = "main-2";
 const ALL_NODES: &str = "kubernetes.io/os=linux";
-const MONITOR_PORT: u16 = 8222;
 /// How long a majority that was merely restarted waits for the rest.
 const ORDINARY_WAIT: Duration = Duration::from_secs(30);
 /// While this ConfigMap is missing, no broker can start.
@@ -104,7 +103,7 @@ async fn get(place: &Place<'_>, kind: &str, name: &str) -> anyhow::Result<Value>
 }
 
 async fn page(place: &Place<'_>, broker: &str, path: &str) -> anyhow::Result<Value> {
-    let text = place.world.page(NAMESPACE, broker, MONITOR_PORT, path);
+    let text = place.world.broker_page(NAMESPACE, broker, path);
     Ok(serde_json::from_str(&text.await?)?)
 }
 

@@ -171,6 +171,10 @@ pub struct NetworkPolicy {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub monitor_from: Vec<NetworkPolicyPeer>,
+    /// Require a login for all monitoring pages but `/healthz`, `/safez` and `/metrics`, also from the peers in `monitorFrom`.
+    /// Default: true if `monitorFrom` is empty and the Cluster began empty under 0.5.0 or later.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub monitor_login: Option<bool>,
     /// Peers that may connect to the MQTT port. Default: as `clientsFrom`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
@@ -213,6 +217,7 @@ impl Default for NetworkPolicy {
             enabled: true,
             clients_from: Vec::new(),
             monitor_from: Vec::new(),
+            monitor_login: None,
             mqtt_from: Vec::new(),
             leafnodes_from: Vec::new(),
             gateways_from: Vec::new(),

@@ -17,8 +17,8 @@ use super::observe::{self, Observed};
 use super::refusal::Refusal;
 use super::validate::{self, ValidCluster};
 use super::{
-    Error, LINKING, Pass, SETTLED, apply, build, client_ca, config_files, hold, overrides, report,
-    status,
+    Error, LINKING, Pass, SETTLED, apply, build, client_ca, config_files, hold, monitor_login,
+    overrides, report, status,
 };
 use crate::context::Context;
 use crate::names;
@@ -67,7 +67,10 @@ impl Attempt<'_> {
     /// Reports a status that no complete pass has computed, with the brokers' current health.
     pub async fn report_observed(&self, status: ClusterStatus) -> Result<(), Error> {
         let pods = dereference::pods(self.cluster, &self.context.client).await?;
-        let observed = observe::observe(&pods, &self.cluster.spec).await;
+        let name = names::config_secret(&self.cluster.name_any());
+        let config = dereference::owned_secret(self.cluster, &self.context.client, &name).await?;
+        let token = config.as_ref().and_then(monitor_login::stored);
+        let observed = observe::observe(&pods, &self.cluster.spec, token.as_ref()).await;
         let status = status::with_health(self.cluster, status, &pods, &observed, self.now);
         report(self.cluster, self.context, status).await
     }
@@ -92,7 +95,8 @@ impl Attempt<'_> {
         let valid = validate::validate(cluster, &found, &self.context.broker_image)?;
         let mut valid =
             overrides::checked(valid.with_initial_defaults(cluster, &self.context.job_image))?;
-        let observed = observe::observe(&found.pods, &valid.spec).await;
+        let token = found.roots.monitor_token();
+        let observed = observe::observe(&found.pods, &valid.spec, Some(&token)).await;
         match floor::check(cluster, &valid.image, &found, &observed) {
             Verdict::Proceed => {}
             Verdict::KeepImage { image, message } => {
@@ -137,7 +141,8 @@ impl Attempt<'_> {
         last.restore_secrets(&mut found);
         let mut valid = overrides::checked(validate::validate(&cluster, &found, &last.image)?)?;
         self.await_certificates(&found, &valid).await?;
-        let observed = observe::observe(&found.pods, &valid.spec).await;
+        let token = found.roots.monitor_token();
+        let observed = observe::observe(&found.pods, &valid.spec, Some(&token)).await;
         hold::keep(&mut valid, &found, last, refusal);
         Ok(Box::new(Prepared {
             cluster,

@@ -19,14 +19,19 @@ const LIMITED_ANNOTATION: &str = "weir.dev/limits-memory-by-default";
 /// The part of a broker's memory that its memory streams get by default.
 const MEMORY_STORE_SHARE: f64 = 0.75;
 
-pub fn complete(spec: &ClusterSpec, found: &Found, pools: &mut [ValidPool]) {
+/// Whether the Cluster began empty under the defaults of 0.5.0, so that nothing can depend on earlier ones.
+pub fn began_with_defaults(spec: &ClusterSpec, found: &Found) -> bool {
     let sets = found.stateful_sets.keys();
     let templates = sets.filter_map(|name| found.claim_template(name));
     let mut claims = templates.chain(found.claims.values()).peekable();
-    let is_default = match claims.peek() {
+    match claims.peek() {
         Some(_) => claims.any(|claim| claim.annotations().contains_key(LIMITED_ANNOTATION)),
         None => spec.bootstrap.is_none(),
-    };
+    }
+}
+
+pub fn complete(spec: &ClusterSpec, found: &Found, pools: &mut [ValidPool]) {
+    let is_default = began_with_defaults(spec, found);
     for pool in pools {
         if is_default && found.claim_template(&pool.stateful_set).is_none() {
             let annotations = pool.template_annotations.get_or_insert_default();

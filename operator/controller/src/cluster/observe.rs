@@ -8,6 +8,7 @@ pub use diagnostics::health::StopSafety;
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
+use reconcile::Secret;
 use serde::Deserialize;
 
 use super::certificates::Listener;
@@ -141,8 +142,12 @@ const PORT: u16 = names::MONITOR_PORT as u16;
 const UNAVAILABLE: u16 = 503;
 const NOT_FOUND: u16 = 404;
 
-/// Queries all servers whose pod has an address.
-pub async fn observe(pods: &BTreeMap<String, Pod>, spec: &ClusterSpec) -> Observed {
+/// Queries all servers whose pod has an address. Those that require no login ignore the token.
+pub async fn observe(
+    pods: &BTreeMap<String, Pod>,
+    spec: &ClusterSpec,
+    token: Option<&Secret>,
+) -> Observed {
     let addresses: BTreeMap<&String, IpAddr> = pods
         .iter()
         .filter_map(|(server, pod)| Some((server, address(pod)?)))
@@ -150,10 +155,10 @@ pub async fn observe(pods: &BTreeMap<String, Pod>, spec: &ClusterSpec) -> Observ
     let mut observed = Observed::default();
     let requests = addresses.iter().map(|(server, address)| async move {
         let (varz, levels, leafnodes, gateways) = futures::join!(
-            pages::read::<Varz>(*address, PORT, "/varz", 200),
+            pages::read::<Varz>(*address, PORT, token, "/varz", 200),
             levels(*address),
-            remotes(*address, "/leafz", !spec.leafnode_remotes.is_empty()),
-            remotes(*address, "/gatewayz", spec.gateway.is_some()),
+            remotes(*address, token, "/leafz", !spec.leafnode_remotes.is_empty()),
+            remotes(*address, token, "/gatewayz", spec.gateway.is_some()),
         );
         (*server, *address, varz, levels, leafnodes, gateways)
     });
@@ -182,11 +187,11 @@ pub async fn observe(pods: &BTreeMap<String, Pod>, spec: &ClusterSpec) -> Observ
         }
     }
     for address in &responding {
-        if observed.read_meta_group(*address).await {
+        if observed.read_meta_group(*address, token).await {
             break;
         }
     }
-    observed.check_quorum(&addresses).await;
+    observed.check_quorum(&addresses, token).await;
     let address_of = |server: &String| {
         let address = addresses.get(server).copied();
         address.filter(|_| observed.servers.contains_key(server))
@@ -218,11 +223,16 @@ async fn levels(address: IpAddr) -> Option<Levels> {
     }
 }
 
-async fn remotes(address: IpAddr, path: &str, is_configured: bool) -> Vec<RemoteReport> {
+async fn remotes(
+    address: IpAddr,
+    token: Option<&Secret>,
+    path: &str,
+    is_configured: bool,
+) -> Vec<RemoteReport> {
     if !is_configured {
         return Vec::new();
     }
-    match pages::read::<Links>(address, PORT, path, 200).await {
+    match pages::read::<Links>(address, PORT, token, path, 200).await {
         Ok(page) => page.remotes,
         Err(error) => {
             tracing::debug!(%address, path, %error, "cannot read the state of links");
@@ -257,7 +267,7 @@ async fn stop_safety(server: &str, requests: &[IpAddr]) -> Option<Result<StopSaf
     let path = format!("/safez?server={server}");
     // Try at most two brokers, so that one that knows the server but has no result does not cause requests to all the others.
     for address in requests.iter().take(2) {
-        match pages::read(*address, PORT, &path, UNAVAILABLE).await {
+        match pages::read(*address, PORT, None, &path, UNAVAILABLE).await {
             Ok(stop_safety) => return Some(Ok(stop_safety)),
             Err(pages::Error::Status(NOT_FOUND)) => return Some(Err(NotMember)),
             Err(error) => tracing::debug!(server, %error, "safe-to-stop check (/safez) failed"),
@@ -269,13 +279,17 @@ async fn stop_safety(server: &str, requests: &[IpAddr]) -> Option<Result<StopSaf
 impl Observed {
     /// Reads the quorum reports, and discards a leader that has lost its majority but still calls itself the
     /// leader on other pages.
-    async fn check_quorum(&mut self, addresses: &BTreeMap<&String, IpAddr>) {
+    async fn check_quorum(
+        &mut self,
+        addresses: &BTreeMap<&String, IpAddr>,
+        token: Option<&Secret>,
+    ) {
         let path = &format!("/quorumz?streams={LISTED_STREAMS_MAX}");
         let responding = addresses
             .iter()
             .filter(|(server, _)| self.servers.contains_key(**server));
         let requests = responding.map(|(server, address)| async move {
-            let report = pages::read(*address, PORT, path, 200).await.ok()?;
+            let report = pages::read(*address, PORT, token, path, 200).await.ok()?;
             Some(((*server).clone(), report))
         });
         self.quorum = join_all(requests).await.into_iter().flatten().collect();
@@ -290,8 +304,8 @@ impl Observed {
 
     /// Reads the meta group's leader and members from one broker. Returns whether it listed the members,
     /// which only the leader does.
-    async fn read_meta_group(&mut self, address: IpAddr) -> bool {
-        let page: Result<Jsz, _> = pages::read(address, PORT, "/jsz", 200).await;
+    async fn read_meta_group(&mut self, address: IpAddr, token: Option<&Secret>) -> bool {
+        let page: Result<Jsz, _> = pages::read(address, PORT, token, "/jsz", 200).await;
         let Some(meta) = page.ok().and_then(|page| page.meta_cluster) else {
             return false;
         };

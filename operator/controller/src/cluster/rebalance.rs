@@ -180,11 +180,13 @@ impl Layout {
             unique_tag: cluster.spec.jetstream.unique_tag.clone(),
             ..Layout::default()
         };
+        let port = names::MONITOR_PORT as u16;
+        let token = found.roots.monitor_token();
         for server in servers {
             let name = &server.name;
             let address = found.pods.get(name).and_then(observe::address);
             let address = address.ok_or_else(|| format!("waiting for broker {name}"))?;
-            let page = pages::read::<Jsz>(address, names::MONITOR_PORT as u16, STREAMS_PAGE, 200);
+            let page = pages::read::<Jsz>(address, port, Some(&token), STREAMS_PAGE, 200);
             let page = page
                 .await
                 .map_err(|error| format!("cannot list the streams of broker {name}: {error}"))?;
@@ -193,8 +195,13 @@ impl Layout {
                 .map(|pool| cluster.tags(pool, name))
                 .unwrap_or_default();
             layout.add(name, tags, page);
-            let port = names::MONITOR_PORT as u16;
-            let report = pages::read::<diagnostics::Report>(address, port, DIAGNOSIS_PAGE, 200);
+            let report = pages::read::<diagnostics::Report>(
+                address,
+                port,
+                Some(&token),
+                DIAGNOSIS_PAGE,
+                200,
+            );
             let capacities = report.await.unwrap_or_default().capacities;
             if let Some(memory) = capacities.iter().find(|it| it.resource == "memory") {
                 let percent = memory.used / (memory.limit / 100).max(1);

@@ -21,7 +21,7 @@ use super::links::{self, Login, Remote};
 use super::maintenance::Window;
 use super::storage_keys::StorageKeys;
 use super::trouble::Trouble;
-use super::{build, claim_settings, last_applied, memory_limit, volumes};
+use super::{build, claim_settings, last_applied, memory_limit, monitor_login, volumes};
 use crate::names;
 use crate::pod::{Extensions, PodDefaults};
 
@@ -57,6 +57,8 @@ pub struct ValidCluster {
     pub gateway_login: Option<Login>,
     pub logins: reconcile::logins::Logins,
     pub token_login: super::token_login::TokenLogin,
+    /// The token that the monitoring port requires, if any.
+    pub monitor_token: Option<reconcile::Secret>,
     /// The maintenance windows. If there are none, servers may be restarted at any time.
     pub windows: Vec<Window>,
     /// The StatefulSets of removed pools, which have no servers left.
@@ -234,6 +236,7 @@ pub fn validate(
         gateway_login: links::gateway_login(spec, found)?,
         logins: found.logins.clone(),
         token_login: found.token_login.clone(),
+        monitor_token: monitor_login::required(spec, found),
         windows: windows(spec)?,
         spec: spec.clone(),
         endpoints: status

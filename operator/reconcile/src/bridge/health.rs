@@ -89,7 +89,8 @@ pub struct Reading {
 /// # Errors
 /// If there is no valid response.
 pub async fn read(monitor: SocketAddr) -> Result<Reading, pages::Error> {
-    let report: Report = pages::read_at_most(monitor, "/status", 200, REPORT_BYTES_MAX).await?;
+    let report: Report =
+        pages::read_at_most(monitor, None, "/status", 200, REPORT_BYTES_MAX).await?;
     Ok(report.into())
 }
 

@@ -1,4 +1,4 @@
-//! Reads brokers' reports from their monitoring ports. That needs no login, so it also works while logins fail.
+//! Reads brokers' reports from their monitoring ports. A forwarded port needs no login, so it also works while logins fail.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -18,7 +18,7 @@ pub async fn sample(address: SocketAddr, with_metrics: bool) -> Samples {
     let read = async |path| {
         let report = timeout(
             REPORT_TIMEOUT,
-            pages::read(address.ip(), address.port(), path, 200),
+            pages::read(address.ip(), address.port(), None, path, 200),
         )
         .await;
         report

@@ -12,11 +12,13 @@ use std::fmt::{self, Write};
 use api::cluster::{Cipher, ClientTls, Expose, Listeners, LogLevel, ServiceType};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
+use settings::monitor_login::{METADATA_KEY, digest};
 use sha2::{Digest, Sha256};
 
 use super::super::authority::Authority;
 use super::super::certificates::Listener;
 use super::super::last_applied::LastApplied;
+use super::super::monitor_login;
 use super::super::overrides::Overrides;
 use super::super::route_tls::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, Rollout};
 use super::super::validate::{ValidCluster, ValidPool};
@@ -42,11 +44,15 @@ pub fn render(
     rollout: &Rollout,
 ) -> BTreeMap<String, Config> {
     let pins = rollout.pins().unwrap_or_default();
-    let revision = format!(
+    let mut entries = format!(
         ", {}: {}",
         names::ROUTE_TLS_METADATA,
         quoted(&rollout.revision())
     );
+    if let Some(token) = &cluster.monitor_token {
+        let required = quoted(&digest(token.expose()));
+        write!(entries, ", {METADATA_KEY}: {required}").ok();
+    }
     let servers = servers(cluster, sizes);
     let routes: Vec<String> = servers
         .iter()
@@ -67,8 +73,8 @@ pub fn render(
             for slot in files.slots(server) {
                 let stored = files.kept(server, slot);
                 let text = stored.map_or_else(|| desired.clone(), |it| kept::refresh(it, &desired));
-                let hash = hash(&format!("{text}{revision}"), cluster);
-                let metadata = format!("{}: {}{revision}", names::CONFIG_METADATA, quoted(&hash));
+                let hash = hash(&format!("{text}{entries}"), cluster);
+                let metadata = format!("{}: {}{entries}", names::CONFIG_METADATA, quoted(&hash));
                 let text = format!("{text}server_metadata {{ {metadata} }}\n");
                 config.files.insert(slot.file(server), text);
                 if slot == own {
@@ -132,6 +138,7 @@ pub fn secret(
     let remotes = cluster.remotes.iter().flat_map(|remote| &remote.resolved);
     files.extend(remotes.flat_map(|remote| remote.files()));
     files.extend(cluster.token_login.file());
+    files.extend(cluster.monitor_token.as_ref().map(monitor_login::file));
     files.extend(cluster.hold.record.as_ref().and_then(LastApplied::file));
     let texts = configs.values().flat_map(|config| config.files.clone());
     files.extend(texts.map(|(name, text)| (name, ByteString(text.into_bytes()))));

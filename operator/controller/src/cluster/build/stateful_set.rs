@@ -18,6 +18,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 
 use super::super::certificates::Listener;
 use super::super::claim_template;
+use super::super::monitor_login::FORMER_LIVENESS_PAGE;
 use super::super::scale::SERVERS_ANNOTATION;
 use super::super::validate::{ValidCluster, ValidPool};
 use super::{metadata, placement, volume_id};
@@ -175,6 +176,11 @@ fn pod(cluster: &ValidCluster, pool: &ValidPool) -> PodSpec {
 
 fn container(cluster: &ValidCluster, pool: &ValidPool) -> Container {
     let config = cluster.hold.files.slot.argument();
+    // Brokers before 0.5.0 are not restarted only to change the probe.
+    let liveness_page = match cluster.passes_volume_id {
+        true => "/healthz?js-server-only=true",
+        false => FORMER_LIVENESS_PAGE,
+    };
     Container {
         name: names::CONTAINER.to_owned(),
         image: Some(cluster.image.clone()),
@@ -203,7 +209,7 @@ fn container(cluster: &ValidCluster, pool: &ValidPool) -> Container {
         // Allow half an hour, because replaying the log after a crash can be slow.
         startup_probe: Some(probe("/healthz?js-enabled-only=true", 2, 900)),
         // A server that responds at all is not restarted, because it would only have to catch up again.
-        liveness_probe: Some(probe("/varz", 10, 6)),
+        liveness_probe: Some(probe(liveness_page, 10, 6)),
         // A server is ready once it takes part in the cluster, even if its streams have not all caught up.
         readiness_probe: Some(probe("/healthz?js-meta-only=true", 2, 7)),
         lifecycle: Some(Lifecycle {

@@ -4,6 +4,7 @@
 mod certificates;
 mod config;
 mod listeners;
+mod monitor_login;
 mod mqtt;
 mod placement;
 mod platform;

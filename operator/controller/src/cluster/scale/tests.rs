@@ -37,6 +37,7 @@ fn cluster(replicas: u16) -> ValidCluster {
         postponed_update: None,
         hold: Default::default(),
         passes_volume_id: true,
+        monitor_token: None,
         pools: vec![pool],
         bootstrap: reconcile::Bootstrap {
             operator_token: String::new(),

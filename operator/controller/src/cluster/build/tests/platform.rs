@@ -20,14 +20,14 @@ pub(super) fn pod(spec: &str, found: &Found) -> Value {
 }
 
 /// The observed objects, with the StatefulSet that this spec produces.
-fn running(spec: &str) -> Found {
+pub(super) fn running(spec: &str) -> Found {
     let mut found = found();
     let set = objects(spec, &found).stateful_sets.remove(0);
     found.stateful_sets.insert("shop".to_owned(), set);
     found
 }
 
-fn add_claim(found: &mut Found, annotations: Value, spec: Value) {
+pub(super) fn add_claim(found: &mut Found, annotations: Value, spec: Value) {
     let claim =
         json!({"metadata": {"name": "data-shop-0", "annotations": annotations}, "spec": spec});
     let claim = serde_json::from_value(claim).expect("a claim");
