@@ -1425,6 +1425,8 @@ spec:
                     maxItems: 64
                     type: array
                     x-kubernetes-list-type: atomic
+                  monitorLogin:
+                    type: boolean
                   mqttFrom:
                     items:
                       properties:
@@ -4434,6 +4436,11 @@ spec:
                     maxItems: 64
                     type: array
                     x-kubernetes-list-type: atomic
+                  monitorLogin:
+                    description: |-
+                      Require a login for all monitoring pages but `/healthz`, `/safez` and `/metrics`, also from the peers in `monitorFrom`.
+                      Default: true if `monitorFrom` is empty and the Cluster began empty under 0.5.0 or later.
+                    type: boolean
                   mqttFrom:
                     description: 'Peers that may connect to the MQTT port. Default: as `clientsFrom`.'
                     items:
@@ -4548,8 +4555,8 @@ spec:
                 default:
                   enabled: true
                 description: |-
-                  PodDisruptionBudget for voluntary disruptions such as node drains. It allows one unavailable broker, and none
-                  while a restarted broker is catching up.
+                  PodDisruptionBudget for voluntary disruptions such as node drains. It allows an eviction only if every replicated
+                  stream keeps its quorum and has caught up.
                 properties:
                   enabled:
                     default: true
