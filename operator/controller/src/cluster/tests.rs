@@ -67,7 +67,10 @@ async fn released_keys_and_certificates_are_adopted_unchanged() {
     let keys = |kubernetes: &Kubernetes| {
         let mut entries = entries(kubernetes);
         entries.remove("main-config/applied.json");
+        entries.remove("main-config/monitor-token");
         let config = entries.get_mut("main-config/main-0.conf").unwrap();
+        // An upgrade must not lock readers out of the monitoring port.
+        assert!(!config.contains(settings::monitor_login::METADATA_KEY));
         let lines = config.lines().map(str::trim);
         let lines = lines.filter(|line| KEY_STATEMENTS.iter().any(|start| line.starts_with(start)));
         *config = lines.collect();
