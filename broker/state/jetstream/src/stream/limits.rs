@@ -109,17 +109,12 @@ impl StreamMachine {
         }
     }
 
-    /// `max_msgs_per_subject`, unless the stream's totals show that no subject exceeds it.
-    pub(super) fn subject_limit_to_check(&self) -> Option<u64> {
+    /// Enforces all count and size limits on the existing messages, such as after an update lowered them.
+    pub(super) fn trim_everything(&mut self, changes: &mut Changes) -> Result<(), messages::Error> {
         let state = self.store.state();
         // An upper bound on one subject's messages, because every other subject has at least one.
         let longest = state.messages - state.num_subjects + 1;
-        limit(self.config.max_msgs_per_subject).filter(|keep| *keep < longest)
-    }
-
-    /// Enforces all count and size limits on the existing messages, such as after an update lowered them.
-    pub(super) fn trim_everything(&mut self, changes: &mut Changes) -> Result<(), messages::Error> {
-        if let Some(keep) = self.subject_limit_to_check() {
+        if let Some(keep) = limit(self.config.max_msgs_per_subject).filter(|keep| *keep < longest) {
             let mut too_long = Vec::new();
             self.store
                 .visit_subjects(0..usize::MAX, &mut |subject, count| {

@@ -6,7 +6,7 @@ use super::StreamMachine;
 use crate::command::Purge;
 
 /// Removing a message costs about as much as visiting this many subjects.
-pub(super) const SUBJECTS_PER_REMOVAL: u64 = 16;
+const SUBJECTS_PER_REMOVAL: u64 = 16;
 
 impl StreamMachine {
     /// A purge of the oldest `messages_max` messages that `purge` would remove. `None` if it removes no more than that, or

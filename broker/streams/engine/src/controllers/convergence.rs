@@ -26,8 +26,6 @@ use crate::api::{self, Infos};
 
 /// Pauses after a failed attempt. A new assignment ends them early.
 const CONFIG_RETRY: Duration = Duration::from_millis(100);
-/// The messages that expire in one step towards a lower `max_age`. The stream takes no writes meanwhile.
-const AGE_STEP_MESSAGES: u64 = 16_384;
 const MEMBERS_RETRY: Duration = Duration::from_millis(500);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -96,9 +94,6 @@ impl Convergence<'_> {
         let config = assignment.config;
         if replica.read(|machine| *machine.config() == config) {
             return true;
-        }
-        if !lower_max_age(replica, &config).await {
-            return false;
         }
         let mut scanned_seq = None;
         if ttls::needs_scan(replica, &config) {
@@ -240,26 +235,6 @@ async fn commit(replica: &Replica, action: Action) -> bool {
 fn next_members(assigned: &[NodeId], leader: NodeId) -> (BTreeSet<NodeId>, bool) {
     let members = assigned.iter().copied().chain([leader]);
     (members.collect(), assigned.contains(&leader))
-}
-
-/// Approaches a lower `max_age` by updates that each expire few messages. The stream takes writes in between. False if
-/// one was not committed, or another `max_age` has been assigned.
-async fn lower_max_age(replica: &Replica, target: &jetstream::StreamConfig) -> bool {
-    // The limit on steps keeps fast publishers from delaying the update forever.
-    let messages = replica.read(|machine| machine.store().state().messages);
-    for _ in 0..messages / AGE_STEP_MESSAGES {
-        if replica.assignment().config.max_age_ns != target.max_age_ns {
-            // A later update may keep the remaining messages.
-            return false;
-        }
-        let now_ns = replica.now_ns();
-        let step = replica.query(|machine| machine.age_step(target, now_ns, AGE_STEP_MESSAGES));
-        let Some(step) = step else { break };
-        if !commit(replica, Action::UpdateConfig(Box::new(step))).await {
-            return false;
-        }
-    }
-    true
 }
 
 #[cfg(test)]
