@@ -17,9 +17,11 @@ const FILE: &str = "monitor-token";
 /// The token that brokers must require, if any.
 pub fn required(spec: &ClusterSpec, found: &Found) -> Option<reconcile::Secret> {
     let policy = &spec.network_policy;
-    let is_desired = policy.monitor_login.unwrap_or_else(|| {
-        policy.monitor_from.is_empty() && memory_limit::began_with_defaults(spec, found)
-    });
+    // The list does not restrict tunnelled traffic.
+    let is_guarded = policy.enabled && !policy.ambient_mesh && !policy.monitor_from.is_empty();
+    let is_desired = policy
+        .monitor_login
+        .unwrap_or_else(|| !is_guarded && memory_limit::began_with_defaults(spec, found));
     let sets = found.stateful_sets.values();
     let templates = sets.filter_map(|set| set.spec.as_ref()?.template.spec.as_ref());
     let pods = found.pods.values().filter_map(|pod| pod.spec.as_ref());

@@ -26,6 +26,14 @@ fn a_new_cluster_requires_a_login_unless_it_names_its_peers() {
     for (spec, expected) in [
         ("{}", true),
         ("networkPolicy: {enabled: false}", true),
+        (
+            "networkPolicy: {enabled: false, monitorFrom: [{podSelector: {}}]}",
+            true,
+        ),
+        (
+            "networkPolicy: {ambientMesh: true, monitorFrom: [{podSelector: {}}]}",
+            true,
+        ),
         ("networkPolicy: {monitorLogin: false}", false),
         ("networkPolicy: {monitorFrom: [{podSelector: {}}]}", false),
         (
