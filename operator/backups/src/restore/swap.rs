@@ -121,7 +121,8 @@ impl Restore<'_> {
             "freezing it; if this restore is killed, it accepts writes again within a minute",
         );
         freeze::begin(api, staged).await?;
-        self.save_live(step).await?;
+        // Consumers and the configuration can change without a new message, so this does not depend on one.
+        self.save(step).await?;
         // The backup may have been read from a former leader.
         let last_seq = freeze::begin(api, staged).await?;
         ensure!(
@@ -133,12 +134,15 @@ impl Restore<'_> {
 
     /// Updates the safety backup, if the live stream has stored messages since.
     async fn save_live(&mut self, step: &Step<'_>) -> Result<()> {
-        let account = step.account;
-        let live = account.api.stream(&step.stream.name).await?;
+        let live = step.account.api.stream(&step.stream.name).await?;
         if self.saved_seq(step) == Some(live.state.last_seq) {
             return Ok(());
         }
-        let streams = [(account, &step.stream)];
+        self.save(step).await
+    }
+
+    async fn save(&mut self, step: &Step<'_>) -> Result<()> {
+        let streams = [(step.account, &step.stream)];
         self.safety.save(self.repository, &streams).await
     }
 
