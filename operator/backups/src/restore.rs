@@ -6,6 +6,7 @@ mod moment;
 mod plan;
 mod probes;
 mod swap;
+mod uploads;
 
 use std::collections::BTreeSet;
 

@@ -165,3 +165,17 @@ async fn a_broker_that_cannot_freeze_a_stream_replaces_it_only_without_a_safety_
     site.restore("--replace --no-safety-backup").await.unwrap();
     assert_eq!(site.contents().await["last_seq"], 5);
 }
+
+#[tokio::test]
+async fn an_object_store_is_not_replaced_in_the_middle_of_an_upload() {
+    let site = Site::start().await;
+    let store = json!({"name": "OBJ_b", "subjects": ["$O.b.C.>", "$O.b.M.>"]});
+    site.call("STREAM.CREATE.OBJ_b", store).await;
+    assert!(is_acknowledged(&site.client, "$O.b.M.first").await);
+    site.back_up("").await;
+    assert!(is_acknowledged(&site.client, "$O.b.C.second").await);
+    let refusal = site.restore("--replace").await.unwrap_err();
+    assert_says(&refusal, "an object is being uploaded");
+    assert!(is_acknowledged(&site.client, "$O.b.M.second").await);
+    site.restore("--replace").await.unwrap();
+}

@@ -8,6 +8,7 @@ use client::{code, codes, freeze};
 use super::Restore;
 use super::live::{GOT_MESSAGES, is_used};
 use super::plan::Step;
+use super::uploads;
 use crate::account::StreamInfo;
 use crate::format::Index;
 use crate::replay;
@@ -61,7 +62,7 @@ impl Restore<'_> {
         };
         let swapped: Result<()> = async {
             if is_saved || !is_approved {
-                let frozen = interruption.cancels(self.freeze(step, &staged, is_saved));
+                let frozen = interruption.cancels(self.freeze(step, live, &staged, is_saved));
                 frozen.await.context(UNCHANGED)?;
             }
             if let Some(id) = self.safety_backup_of(step) {
@@ -108,19 +109,26 @@ impl Restore<'_> {
     }
 
     /// Freezes the live stream, and makes sure that the safety backup has all of it. Unless it `is_saved`, it must be empty.
-    async fn freeze(&mut self, step: &Step<'_>, staged: &StreamInfo, is_saved: bool) -> Result<()> {
+    async fn freeze(
+        &mut self,
+        step: &Step<'_>,
+        live: &StreamInfo,
+        staged: &StreamInfo,
+        is_saved: bool,
+    ) -> Result<()> {
         let api = &step.account.api;
         if !is_saved {
             ensure!(freeze::begin(api, staged).await? == 0, GOT_MESSAGES);
             return Ok(());
         }
+        uploads::check_complete(step, live).await?;
         // Save what arrived during the upload first, so that the freeze is short.
         self.save_live(step).await?;
         say(
             &step.label(),
             "freezing it; if this restore is killed, it accepts writes again within a minute",
         );
-        freeze::begin(api, staged).await?;
+        uploads::check_idle(step, live, freeze::begin(api, staged).await?)?;
         // Consumers and the configuration can change without a new message, so this does not depend on one.
         self.save(step).await?;
         // The backup may have been read from a former leader.
