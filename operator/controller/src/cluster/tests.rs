@@ -79,6 +79,10 @@ async fn released_keys_and_certificates_are_adopted_unchanged() {
     for release in Release::all() {
         let (kubernetes, context) = release.restore();
         start_broker(&kubernetes);
+        let metadata =
+            json!({"name": "data-main-0", "namespace": "shop", "labels": names::labels("main")});
+        let claim = "/api/v1/namespaces/shop/persistentvolumeclaims/data-main-0";
+        kubernetes.put(claim, json!({"metadata": metadata}));
         let before = keys(&kubernetes);
         pass(&kubernetes, &context).await;
         assert!(kubernetes.writes().contains(&format!("PATCH {CONFIG}")));
