@@ -231,9 +231,13 @@ async fn two_restored_stores_wait_for_the_third_and_catch_up_with_it() {
     let ledger = Ledger::default();
     ledger.publish_all(&context, "triple", 50).await;
     let copy = |number: usize| files.path().join(number.to_string());
-    for number in 0..2 {
-        snapshot(&mut cluster, number, &copy(number)).await;
-    }
+    snapshot(&mut cluster, 0, &copy(0)).await;
+    // The second snapshot must have seen a later mark of the first store. A stop announces one.
+    ledger.publish_all(&context, "triple", 50).await;
+    cluster.stop(0).await;
+    cluster.restart(0).await;
+    cluster.serves().await;
+    snapshot(&mut cluster, 1, &copy(1)).await;
     create_stream(&context, &stream_config("LATER", 3)).await;
     let later = Ledger::default();
     later.publish_all(&context, "later", 50).await;
