@@ -405,14 +405,14 @@ async fn the_freeze_of_a_killed_restore_ends_by_itself_and_a_late_swap_fails() {
     let (mut relay, restore) = begin_freeze(&site).await;
     let swap = relay.hold("STREAM.DELETE.S").await;
     signal(&restore, Signal::KILL);
-    let thawed = async {
-        while !is_acknowledged(&site.client, "s.7").await {
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(120), thawed)
-        .await
-        .unwrap();
+    // The freeze lasts a minute, as long as the usual deadline.
+    let deadline = 2 * e2e::DEADLINE;
+    let interval = Duration::from_millis(200);
+    e2e::within(deadline, interval, "the freeze ends", async || {
+        let is_stored = is_acknowledged(&site.client, "s.7").await;
+        is_stored.then_some(()).ok_or("refused")
+    })
+    .await;
     let swap: Value = serde_json::from_slice(&swap.payload).unwrap();
     let refusal = try_api(&site.client, "STREAM.DELETE.S", &swap).await;
     assert_says(&refusal.unwrap_err(), "has been discarded");
