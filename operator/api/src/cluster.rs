@@ -39,11 +39,11 @@ pub use settings::{
 };
 pub use status::{
     AVAILABLE, CERTIFICATE_EXPIRING, CONFIG_APPLIED, CertificateStatus, ClusterStatus, Endpoints,
-    LINKS_CONNECTED, Member, QUORUM_HEALTHY, RESIZING, ROUTES_AUTHENTICATED, RebalanceStatus,
-    SAFE_TO_RESTART, SERVERS_APART, UPGRADING, UpdateStatus,
+    LINKS_CONNECTED, LISTENERS_ENCRYPTED, Member, QUORUM_HEALTHY, RESIZING, ROUTES_AUTHENTICATED,
+    RebalanceStatus, SAFE_TO_RESTART, SERVERS_APART, UPGRADING, UpdateStatus,
 };
 pub use tls::{
-    ClientCa, ClientTls, IssuedCertificates, IssuerRef, KeyType, ROTATE_CA_ANNOTATION,
+    ClientCa, ClientTls, ENABLE_TLS, IssuedCertificates, IssuerRef, KeyType, ROTATE_CA_ANNOTATION,
     ROTATE_CLIENT_CA_ANNOTATION, RouteTls,
 };
 pub use token_login::{OidcIssuer, TOKEN_LOGIN_READY, TokenLimits, TokenLogin};
@@ -182,7 +182,7 @@ pub struct ClusterSpec {
     /// Settings of the Certificates that the operator requests for listeners with an `issuerRef`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issued_certificates: Option<IssuedCertificates>,
-    /// Settings of the CA that the operator runs for listeners with `tls.managed`.
+    /// Settings of the CA that the operator runs for listeners with managed TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_ca: Option<ClientCa>,
     /// IP family policy of the Services that clients and other clusters connect to. Default: `SingleStack`.

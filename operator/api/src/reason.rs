@@ -163,6 +163,10 @@ reasons! {
     "Problems of a Cluster" {
         BrokersTooOld: "The brokers are older than 0.4.0, so the operator changes nothing."
             => "Upgrade release by release, or stop all brokers." in "operate/operations.md#brokers-before-040";
+        Encrypted: "Every listener uses TLS.";
+        PlaintextRequested: "The spec asks for plaintext on a listener.";
+        TlsAwaitsApproval: "A listener still serves plaintext, because TLS would lock out the clients that lack its CA."
+            => "Prepare the clients and annotate the Cluster with `weir.dev/approve=enable-tls`, or set `plaintext: true`." in "operate/operations.md#certificates";
         CertificateExpired: "A listener's certificate has expired."
             => "Renew it." in "on-call/troubleshooting.md#weircertificateexpiry";
         CertificateExpiring: "A listener's certificate expires soon."

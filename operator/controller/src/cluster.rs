@@ -3,8 +3,8 @@
 //! A reconciliation goes through separate steps:
 //!
 //! 1. `dereference` reads the objects that the Cluster refers to and owns.
-//! 2. `validate` builds the complete desired state; it is pure. Certificates from cert-manager (`issue`) are requested and
-//!    awaited here, and `client_ca` issues the managed ones.
+//! 2. `default_tls` completes the spec, and `validate` builds the desired state; they are pure. Certificates from cert-manager
+//!    (`issue`) are requested and awaited here, and `client_ca` and `gateway_ca` issue the managed ones.
 //! 3. `observe` reads the brokers' reports, from which `floor` decides whether they are recent enough to be updated, and `hold`
 //!    what waits for a restart. If the spec waits or is refused, `attempt` repeats these steps with the last applied one.
 //! 4. `scale`, `route_tls` and `build` decide the number of servers, how they authenticate each other, and all objects; no I/O.
@@ -30,11 +30,13 @@ mod client_ca;
 mod config_files;
 mod config_sync;
 mod correction;
+pub(crate) mod default_tls;
 mod dereference;
 mod diagnosis;
 mod drains;
 mod fleet;
 mod floor;
+mod gateway_ca;
 mod guard;
 mod hold;
 mod issue;
@@ -126,7 +128,7 @@ pub enum Error {
     Invalid(#[from] validate::Invalid),
     #[error("issuing the route certificate")]
     RouteCertificate(#[from] rcgen::Error),
-    #[error("issuing the certificate of the client listeners")]
+    #[error("issuing the certificates of the listeners")]
     ClientCertificate(#[source] rcgen::Error),
     #[error("applying owned objects")]
     Apply(#[from] apply::Error),

@@ -24,7 +24,8 @@ use ownership::{SIGNING_KEYS, TOKEN_KEY, entries, is_key_store};
 
 pub use ownership::{ACCOUNT_KEY, LEDGER_KEY, MANAGED_BY, OPERATOR_KEY, SYSTEM_KEY, is_key_entry};
 pub use user::{
-    CREDS_KEY, ConnectionDetails, SHARED_WITH, TOKEN_KEY as USER_TOKEN_KEY, UserSecret,
+    CREDS_KEY, ConnectionDetails, LEAFNODE_CA_KEY, SHARED_WITH, TOKEN_KEY as USER_TOKEN_KEY,
+    UserSecret,
 };
 
 /// Stores keys in Secrets: a Cluster's in its namespace, and an Account's in its own. [`UserSecret`] stores those of Users.

@@ -4,22 +4,27 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::tls::{ONE_OF_TLS_AND_PLAINTEXT, TLS_EXCLUDES_PLAINTEXT};
 use super::{ClientTls, Expose, IssuerRef};
 use crate::{AccountRef, ConnectionTls};
 
 /// The listener for leafnode connections.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[x_kube(validation = Rule::new(ONE_OF_TLS_AND_PLAINTEXT).message(TLS_EXCLUDES_PLAINTEXT))]
+#[serde(rename_all = "camelCase")]
 pub struct LeafnodeListener {
-    /// TLS for leafnode connections. Default: plaintext.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    /// TLS for leafnode connections. Default: `managed: true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<ClientTls>,
+    /// Serve without TLS, so that the network can read messages and passwords.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub plaintext: bool,
     /// Exposes the Service `CLUSTER-leafnode` outside Kubernetes. Default: in-cluster access only.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expose: Option<Expose>,
     /// Do not propagate one leafnode's subscriptions to other leafnodes, so that they exchange messages only with this
     /// cluster.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub isolate: bool,
 }
 
@@ -55,8 +60,8 @@ pub struct LeafnodeRemote {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub credentials_secret_name: Option<String>,
-    /// Requires TLS, with this CA and optional client certificate. Default: the image's CAs, if the URL or the remote
-    /// asks for TLS.
+    /// Requires TLS, with this CA and optional client certificate. Default: TLS with the `leafnode-ca.crt` of a User's
+    /// Secret in `credentialsSecretName`; without that entry, the image's CAs, if the URL or the remote asks for TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<ConnectionTls>,
     /// Subjects that are not received from the remote.
@@ -96,6 +101,7 @@ pub enum LinkCompression {
 #[x_kube(validation = Rule::new("!has(self.expose) || self.expose.type != 'NodePort' || has(self.expose.advertise)").message(
     "expose.type NodePort requires expose.advertise: the host and port at which other clusters reach the node port"
 ))]
+#[x_kube(validation = Rule::new(ONE_OF_TLS_AND_PLAINTEXT).message(TLS_EXCLUDES_PLAINTEXT))]
 #[serde(rename_all = "camelCase")]
 pub struct Gateway {
     /// The other clusters. A cluster that connects to this one is connected back even if it is not listed, unless
@@ -111,9 +117,12 @@ pub struct Gateway {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub credentials_secret_name: Option<String>,
-    /// Mutual TLS between the clusters. Default: plaintext, which exposes the password and all messages to the network.
+    /// Mutual TLS between the clusters. Default: `managed: true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<GatewayTls>,
+    /// Link without TLS, so that the network can read all messages, and the password that opens every account.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub plaintext: bool,
     /// Exposes the Service `CLUSTER-gateway` outside Kubernetes. Brokers advertise `advertise`, or else the load
     /// balancer's address. Default: in-cluster access only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -142,15 +151,20 @@ pub struct GatewayRemote {
 
 /// The certificate that brokers present on inbound and outbound gateway connections.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
-#[x_kube(validation = Rule::new("has(self.secretName) != has(self.issuerRef)").message(
-    "set exactly one of secretName (an existing TLS Secret) and issuerRef (a cert-manager issuer)"
+#[x_kube(validation = Rule::new("has(self.managed) && self.managed ? !has(self.secretName) && !has(self.issuerRef) : has(self.secretName) != has(self.issuerRef)").message(
+    "set exactly one of secretName (an existing TLS Secret), issuerRef (a cert-manager issuer) and managed: true \
+     (the CA of the Clusters that share their keys)"
 ))]
-#[x_kube(validation = Rule::new("!has(self.dnsNames) || has(self.issuerRef)").message(
-    "dnsNames requires issuerRef; with secretName, remove dnsNames and include the names in the Secret's \
+#[x_kube(validation = Rule::new("!has(self.dnsNames) || !has(self.secretName)").message(
+    "dnsNames requires issuerRef or managed; with secretName, remove dnsNames and include the names in the Secret's \
      certificate"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct GatewayTls {
+    /// Have the operator issue and renew the certificate, from a CA that follows from the keys that the Clusters share
+    /// through `keysFrom`. This is what a gateway without `tls` does.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub managed: bool,
     /// Name of a Secret in the same namespace with `tls.crt`, `tls.key` and `ca.crt`, which verifies the other clusters.
     /// The certificate must be valid for server and client authentication.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -159,8 +173,8 @@ pub struct GatewayTls {
     /// A cert-manager issuer, instead of `secretName`. All clusters must use the same CA.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer_ref: Option<IssuerRef>,
-    /// Additional DNS names for the certificate. Requires `issuerRef`. `expose.advertise` and the load balancer
-    /// addresses are always included.
+    /// Additional DNS names for the certificate. Requires `issuerRef` or `managed`. `expose.advertise` and the load
+    /// balancer addresses are always included.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 32),

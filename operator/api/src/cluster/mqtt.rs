@@ -1,9 +1,11 @@
 //! The listener for MQTT clients.
 
+use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::tls::{ONE_OF_TLS_AND_PLAINTEXT, TLS_EXCLUDES_PLAINTEXT};
 use super::{ClientTls, Expose};
 use crate::{Duration, Quantity};
 
@@ -15,49 +17,53 @@ pub const MQTT_STREAM_PREFIX: &str = "$MQTT_";
 const DEFAULT_REPLICAS: u16 = 3;
 
 /// The listener for MQTT 3.1.1 and 5.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[x_kube(validation = Rule::new(ONE_OF_TLS_AND_PLAINTEXT).message(TLS_EXCLUDES_PLAINTEXT))]
+#[serde(rename_all = "camelCase")]
 pub struct MqttListener {
-    /// TLS for MQTT connections. Default: plaintext, which also exposes passwords to the network.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    /// TLS for MQTT connections. Default: `managed: true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<ClientTls>,
+    /// Serve without TLS, on port 1883, so that the network can read messages and passwords.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub plaintext: bool,
     /// Exposes the Service `CLUSTER-mqtt` outside Kubernetes. MQTT advertises no addresses, so `advertise` only adds a
     /// name to an issued certificate. Default: in-cluster access only.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expose: Option<Expose>,
     /// How long a QoS 1 or 2 delivery to an MQTT 3.1.1 client may stay unacknowledged before it is sent again. Default:
     /// 30s.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ack_wait: Option<Duration>,
     /// Maximum number of unacknowledged QoS 1 and 2 deliveries per connection. Default: 1024.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65535))]
     pub max_ack_pending: Option<u32>,
     /// Longest time for which a session outlives its connection (`consumer_inactive_threshold`). Default: as the client
     /// asks, which for a persistent MQTT 3.1.1 session is forever.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_session_expiry: Option<Duration>,
     /// Replicas of each account's stream `$MQTT_state`, applied when it is created. Default: 3, or the number of brokers
     /// if that is lower.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 5))]
     pub stream_replicas: Option<u16>,
     /// The JetStream domain that stores the sessions, such as that of a hub. Default: this cluster stores them.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64), regex(pattern = r"^[-_A-Za-z0-9]+$"))]
     pub js_domain: Option<String>,
     /// Disconnect clients that publish with QoS 2.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reject_qos2_publish: bool,
     /// Grant QoS 1 to subscriptions that ask for QoS 2.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub downgrade_qos2_subscribe: bool,
     /// Send PUBACK and PUBREC only when the stream that captures the message has committed it.
     /// Default: `status.mqttWaitsByDefault`.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait_for_streams: Option<bool>,
     /// Limits on sessions, queues and retained messages. They apply to each account separately.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<MqttLimits>,
 }
 

@@ -6,6 +6,7 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::tls::{ONE_OF_TLS_AND_PLAINTEXT, TLS_EXCLUDES_PLAINTEXT};
 use super::{ClientTls, Expose, LeafnodeListener, MqttListener, RouteTls};
 use crate::{Duration, Quantity};
 
@@ -206,7 +207,7 @@ pub struct Listeners {
     /// WebSocket listener, for clients such as browsers, on port 8080. Default: disabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub websocket: Option<WebSocketListener>,
-    /// MQTT listener, on port 1883, or 8883 with TLS, behind the Service `CLUSTER-mqtt`. It also enables MQTT on the
+    /// MQTT listener, on port 8883, or 1883 in plaintext, behind the Service `CLUSTER-mqtt`. It also enables MQTT on the
     /// WebSocket listener, at the path `/mqtt`. Default: disabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mqtt: Option<MqttListener>,
@@ -221,11 +222,15 @@ pub struct Listeners {
 #[x_kube(validation = Rule::new("!has(self.noAdvertise) || !self.noAdvertise || !has(self.expose) || !has(self.expose.advertise)").message(
     "expose.advertise and noAdvertise are mutually exclusive; remove one of them"
 ))]
+#[x_kube(validation = Rule::new(ONE_OF_TLS_AND_PLAINTEXT).message(TLS_EXCLUDES_PLAINTEXT))]
 #[serde(rename_all = "camelCase")]
 pub struct ClientListener {
-    /// TLS for client connections. Default: plaintext.
+    /// TLS for client connections. Default: `managed: true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<ClientTls>,
+    /// Serve without TLS, so that the network can read messages, passwords and tokens.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub plaintext: bool,
     /// Do not advertise broker addresses to clients. Use it for clients outside Kubernetes, which cannot resolve them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub no_advertise: bool,
@@ -236,28 +241,32 @@ pub struct ClientListener {
 }
 
 /// The listener for clients that speak WebSocket.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "camelCase", default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
+#[x_kube(validation = Rule::new(ONE_OF_TLS_AND_PLAINTEXT).message(TLS_EXCLUDES_PLAINTEXT))]
+#[serde(rename_all = "camelCase")]
 pub struct WebSocketListener {
-    /// TLS for WebSocket connections. Default: plaintext, for use behind an Ingress or gateway that terminates TLS.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    /// TLS for WebSocket connections. Default: `managed: true`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<ClientTls>,
+    /// Serve without TLS, as behind an Ingress or gateway that terminates it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub plaintext: bool,
     /// Allowed origins, such as `https://shop.example`. Default: all, unless `sameOrigin` is set.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 64),
         inner(length(max = 256), regex(pattern = r#"^https?://[^\s"\\/]+$"#))
     )]
     pub allowed_origins: Vec<String>,
     /// Require the request's origin to match its host.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub same_origin: bool,
     /// Enable WebSocket compression for clients that request it.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub compression: bool,
     /// Creates a separate Service, `CLUSTER-websocket`, for this listener. Default: the port is part of the client
     /// Service and is exposed with it.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expose: Option<Expose>,
 }
 

@@ -25,6 +25,8 @@ pub const SERVERS_APART: &str = "ServersApart";
 pub const CERTIFICATE_EXPIRING: &str = "CertificateExpiring";
 /// Routes and Raft peers require mutual TLS with a pinned certificate.
 pub const ROUTES_AUTHENTICATED: &str = "RoutesAuthenticated";
+/// Every listener of every broker uses TLS.
+pub const LISTENERS_ENCRYPTED: &str = "ListenersEncrypted";
 /// Every broker is connected to every leafnode remote and gateway. Absent if there are none.
 pub const LINKS_CONNECTED: &str = "LinksConnected";
 
@@ -39,8 +41,8 @@ pub struct ClusterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub applied_generation: Option<i64>,
     /// Conditions: `Ready`, `Reconciling`, `Stalled`, `Available`, `QuorumHealthy`, `SafeToRestart`, `Upgrading`,
-    /// `Resizing`, `ConfigApplied`, `ServersApart`, `ZoneTolerant`, `CertificateExpiring`, `RoutesAuthenticated` and,
-    /// with leafnode remotes or gateways, `LinksConnected`.
+    /// `Resizing`, `ConfigApplied`, `ServersApart`, `ZoneTolerant`, `CertificateExpiring`, `RoutesAuthenticated`,
+    /// `ListenersEncrypted` and, with leafnode remotes or gateways, `LinksConnected`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,

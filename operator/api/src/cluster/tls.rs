@@ -10,6 +10,15 @@ pub const ROTATE_CA_ANNOTATION: &str = "weir.dev/rotate-route-ca";
 /// On a Cluster: each new value rotates the managed CA of the client listeners.
 pub const ROTATE_CLIENT_CA_ANNOTATION: &str = "weir.dev/rotate-client-ca";
 
+/// The value of the approval annotation that turns TLS on for the listeners that serve plaintext unasked.
+pub const ENABLE_TLS: &str = "enable-tls";
+
+/// The admission rule of every listener, and its message.
+pub const ONE_OF_TLS_AND_PLAINTEXT: &str =
+    "!has(self.tls) || !has(self.plaintext) || !self.plaintext";
+pub const TLS_EXCLUDES_PLAINTEXT: &str =
+    "tls and plaintext are mutually exclusive; remove one of them";
+
 /// The group of cert-manager's own issuers.
 const CERT_MANAGER: &str = "cert-manager.io";
 
@@ -29,7 +38,7 @@ const CERT_MANAGER: &str = "cert-manager.io";
 #[serde(rename_all = "camelCase")]
 pub struct ClientTls {
     /// Have the operator issue and renew the certificate from the Cluster's own CA, instead of `secretName` or
-    /// `issuerRef`. Users' Secrets carry the CA.
+    /// `issuerRef`. Users' Secrets carry the CA. This is what a listener without `tls` does.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub managed: bool,
     /// Name of a Secret in the same namespace with `tls.crt`, `tls.key` and, for client certificate verification,
@@ -176,6 +185,22 @@ mod tests {
             (
                 "{client: {tls: {managed: true, verify: true}}}",
                 "no client certificates",
+            ),
+            (
+                "{client: {plaintext: true, tls: {managed: true}}}",
+                "mutually exclusive",
+            ),
+            (
+                "{websocket: {plaintext: true, tls: {managed: true}}}",
+                "mutually exclusive",
+            ),
+            (
+                "{mqtt: {plaintext: true, tls: {managed: true}}}",
+                "mutually exclusive",
+            ),
+            (
+                "{leafnode: {plaintext: true, tls: {managed: true}}}",
+                "mutually exclusive",
             ),
             ("{cluster: {tls: {}}}", "exactly one of secretName"),
             (

@@ -10,6 +10,7 @@ use kube::{Api, ResourceExt as _};
 use reconcile::SavedLedger;
 use sha2::{Digest as _, Sha256};
 
+use crate::cluster::default_tls;
 use crate::context::{Context, MANAGER};
 use crate::names;
 use crate::secrets::{ACCOUNT_KEY, LEDGER_KEY, MANAGED_BY};
@@ -43,11 +44,13 @@ pub fn of<'a>(secrets: &'a Secrets, cluster: &'a str) -> impl Iterator<Item = Le
     })
 }
 
-/// Changes when a Cluster's CA, its accounts' signing keys, its Users' keys or its revocations do.
+/// Changes when a Cluster's CA, its plaintext listeners, its accounts' signing keys, its Users' keys or its revocations do.
 pub fn digest(secrets: &Secrets, cluster: &str) -> String {
     let mut hash = Sha256::new();
     let ca = secrets.get(&names::client_ca_secret(cluster));
-    hash.update(ca.and_then(|it| entry(it, "ca.crt")).unwrap_or_default());
+    for name in ["ca.crt", default_tls::RECORD_ENTRY] {
+        hash.update(ca.and_then(|it| entry(it, name)).unwrap_or_default());
+    }
     for ledger in of(secrets, cluster) {
         hash.update(&ledger.key);
         hash.update(

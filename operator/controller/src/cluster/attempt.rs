@@ -17,8 +17,8 @@ use super::observe::{self, Observed};
 use super::refusal::Refusal;
 use super::validate::{self, ValidCluster};
 use super::{
-    Error, LINKING, Pass, SETTLED, apply, build, client_ca, config_files, hold, monitor_login,
-    overrides, report, status,
+    Error, LINKING, Pass, SETTLED, apply, build, client_ca, config_files, default_tls, gateway_ca,
+    hold, monitor_login, overrides, report, status,
 };
 use crate::context::Context;
 use crate::names;
@@ -90,8 +90,8 @@ impl Attempt<'_> {
 
     /// `None` if the brokers are too old to be reconciled, which is then reported.
     async fn prepare_newest(&self) -> Result<Option<Box<Prepared>>, Error> {
-        let cluster = self.cluster;
-        let found = dereference::dereference(cluster, self.context).await?;
+        let found = dereference::dereference(self.cluster, self.context).await?;
+        let cluster = &default_tls::complete(self.cluster, &found);
         let valid = validate::validate(cluster, &found, &self.context.broker_image)?;
         let mut valid =
             overrides::checked(valid.with_initial_defaults(cluster, &self.context.job_image))?;
@@ -180,6 +180,7 @@ impl Attempt<'_> {
         let cluster = &cluster;
         client_ca::issue(cluster, &found, &mut valid, self.now)
             .map_err(Error::ClientCertificate)?;
+        gateway_ca::issue(&found, &mut valid, self.now).map_err(Error::ClientCertificate)?;
         for (listener, kept) in &found.kept_tls {
             // Otherwise a CA that was meant only for the brokers' certificate would admit clients.
             if valid.hold.files.keep_verifying(*listener)

@@ -79,6 +79,34 @@ impl Authority {
         Ok(ca)
     }
 
+    /// The CA of a key that several Clusters share, with `kept` as its leaf unless that must be replaced.
+    /// Its certificate does not expire, and is the same wherever it is made if the key's signatures are deterministic.
+    pub fn shared(
+        key: &KeyPair,
+        kept: Option<&TlsSecret>,
+        purpose: &Purpose<'_>,
+        now: Timestamp,
+    ) -> Result<Authority, rcgen::Error> {
+        let unlimited = CertificateParams::default();
+        let mut params = ca_params(purpose, key, now);
+        params.not_before = unlimited.not_before;
+        params.not_after = unlimited.not_after;
+        let empty = TlsSecret::of(&purpose.secret, &Secret::default());
+        let mut ca = Authority {
+            key: reconcile::Secret::new(key.serialize_pem()),
+            request: String::new(),
+            leaf: TlsSecret {
+                name: purpose.secret.clone(),
+                authority: params.self_signed(key)?.pem(),
+                ..kept.cloned().unwrap_or(empty)
+            },
+        };
+        if !ca.is_current(purpose, now) {
+            ca.issue(purpose, now)?;
+        }
+        Ok(ca)
+    }
+
     /// When the leaf was issued, in Unix seconds.
     pub fn issued_s(&self) -> Option<i64> {
         let (start, _) = x509::validity(&self.leaf.certificate)?;

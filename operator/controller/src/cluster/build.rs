@@ -38,7 +38,7 @@ pub struct Objects {
     pub config: Secret,
     pub certificates: Option<Secret>,
     pub route_ca: Option<Secret>,
-    /// `None` if no listener uses it. An existing one is then left for a later spec, because clients may still trust it.
+    /// `None` until a listener has had managed TLS. It is never removed, because clients may still trust it.
     pub client_ca: Option<Secret>,
     pub client_service: Service,
     pub websocket_service: Option<Service>,

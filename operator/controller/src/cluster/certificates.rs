@@ -1,12 +1,14 @@
 //! The certificates that servers present.
 //!
-//! Users provide them in their own Secrets, or have cert-manager or `client_ca` issue them. Servers mount copies from one Secret
+//! Users provide them in their own Secrets, or have cert-manager or the operator issue them. Servers mount copies from one Secret
 //! that the operator owns. An unusable certificate is never copied, so servers keep the last valid one, even across restarts. The
 //! route certificate reaches them through `route_tls` instead.
 
+mod listener;
+
 use std::collections::BTreeMap;
 
-use api::cluster::{ClientTls, ClusterSpec, IssuerRef};
+use api::cluster::ClusterSpec;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
@@ -24,23 +26,14 @@ use super::authority::Authority;
 use super::issue::Issuance;
 use super::validate::Invalid;
 use super::x509;
-use crate::names;
+
+use listener::DesiredCertificate;
+pub use listener::Listener;
 
 /// The longest warning period before a certificate expires. It matches the chart's alert.
 const NOTICE_MAX: SignedDuration = SignedDuration::from_hours(14 * 24);
 /// The warning period is the lifetime divided by this number. Automatic renewal happens earlier, when a third is left.
 const NOTICE_PART: i64 = 6;
-
-/// A listener that may be encrypted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Listener {
-    Client,
-    Cluster,
-    WebSocket,
-    Mqtt,
-    Leafnode,
-    Gateway,
-}
 
 /// The entries of the certificates Secret that hold [`TlsSecret::fallback`]. Servers do not mount them.
 const FALLBACK_ENTRIES: [&str; 3] = ["fallback.crt", "fallback.key", "fallback-ca.crt"];
@@ -74,18 +67,10 @@ pub struct Certificates {
     pub problem: Option<Invalid>,
     /// Why cert-manager has not issued a listener's first certificate. Servers cannot start until it has.
     pub awaited: Option<Invalid>,
-    /// The managed CA, if a listener uses it.
+    /// The managed client CA, once a listener has had managed TLS.
     pub client_ca: Option<Authority>,
     /// When each listener that still presents a certificate of an earlier CA switches to the managed CA's.
     pub ca_switch_times: BTreeMap<Listener, Timestamp>,
-}
-
-/// The certificate that a listener's spec requests.
-struct DesiredCertificate {
-    secret: String,
-    /// Whether cert-manager issues the certificate.
-    is_issued: bool,
-    verifies: bool,
 }
 
 /// The observed sources of certificates.
@@ -199,126 +184,6 @@ fn usable<'a>(
         Invalid::NoCertificate { name, field, why }
     })?;
     Ok(secret)
-}
-
-impl Listener {
-    pub const ALL: [Listener; 6] = [
-        Listener::Client,
-        Listener::Cluster,
-        Listener::WebSocket,
-        Listener::Mqtt,
-        Listener::Leafnode,
-        Listener::Gateway,
-    ];
-
-    /// The path of the listener's TLS settings in the Cluster spec.
-    fn field(self) -> &'static str {
-        match self {
-            Listener::Client => "listeners.client.tls",
-            Listener::Cluster => "listeners.cluster.tls",
-            Listener::WebSocket => "listeners.websocket.tls",
-            Listener::Mqtt => "listeners.mqtt.tls",
-            Listener::Leafnode => "listeners.leafnode.tls",
-            Listener::Gateway => "gateway.tls",
-        }
-    }
-
-    /// The listener's name in the Cluster. It prefixes the listener's entries in the Secret that servers mount.
-    pub fn name(self) -> &'static str {
-        match self {
-            Listener::Client => "client",
-            Listener::Cluster => "cluster",
-            Listener::WebSocket => "websocket",
-            Listener::Mqtt => "mqtt",
-            Listener::Leafnode => "leafnode",
-            Listener::Gateway => "gateway",
-        }
-    }
-
-    /// The directory of the listener's certificate files in a pod. The route certificate is in the configuration Secret instead.
-    pub fn directory(self) -> Option<&'static str> {
-        match self {
-            Listener::Client => Some(names::CLIENT_TLS_PATH),
-            Listener::Cluster => None,
-            Listener::WebSocket => Some(names::WEBSOCKET_TLS_PATH),
-            Listener::Mqtt => Some(names::MQTT_TLS_PATH),
-            Listener::Leafnode => Some(names::LEAFNODE_TLS_PATH),
-            Listener::Gateway => Some(names::GATEWAY_TLS_PATH),
-        }
-    }
-
-    /// Whether the spec has a `tls` block for the listener.
-    pub fn has_tls(self, spec: &ClusterSpec) -> bool {
-        self.is_managed(spec) || self.desired("", spec).is_some()
-    }
-
-    /// Whether the listener's certificate comes from the managed client CA.
-    pub fn is_managed(self, spec: &ClusterSpec) -> bool {
-        self.of_clients(spec).is_some_and(|tls| tls.managed)
-    }
-
-    /// Whether the listener's certificate comes from a Secret or an issuer whose `ca.crt` is not meant to admit clients.
-    pub fn has_unverified_source(self, spec: &ClusterSpec) -> bool {
-        self.desired("", spec).is_some_and(|it| !it.verifies)
-    }
-
-    /// The listener's desired certificate. `None` unless it comes from a Secret or an issuer.
-    fn desired(self, cluster: &str, spec: &ClusterSpec) -> Option<DesiredCertificate> {
-        let verifies = match self.of_clients(spec) {
-            Some(tls) if tls.managed => return None,
-            Some(tls) => tls.verify,
-            None => true,
-        };
-        let named = match self {
-            Listener::Cluster => spec.listeners.cluster.tls.as_ref()?.secret_name.as_ref(),
-            Listener::Gateway => spec.gateway.as_ref()?.tls.as_ref()?.secret_name.as_ref(),
-            Listener::Client | Listener::WebSocket | Listener::Mqtt | Listener::Leafnode => {
-                self.of_clients(spec)?.secret_name.as_ref()
-            }
-        };
-        Some(DesiredCertificate {
-            secret: named.map_or_else(|| names::issued(cluster, self.name()), Clone::clone),
-            is_issued: named.is_none(),
-            verifies,
-        })
-    }
-
-    /// The cert-manager issuer of the listener's certificate, if any.
-    pub fn issuer(self, spec: &ClusterSpec) -> Option<&IssuerRef> {
-        match self {
-            Listener::Cluster => spec.listeners.cluster.tls.as_ref()?.issuer_ref.as_ref(),
-            Listener::Gateway => spec.gateway.as_ref()?.tls.as_ref()?.issuer_ref.as_ref(),
-            Listener::Client | Listener::WebSocket | Listener::Mqtt | Listener::Leafnode => {
-                self.of_clients(spec)?.issuer_ref.as_ref()
-            }
-        }
-    }
-
-    fn of_clients(self, spec: &ClusterSpec) -> Option<&ClientTls> {
-        let listeners = &spec.listeners;
-        match self {
-            Listener::Client => listeners.client.tls.as_ref(),
-            Listener::Cluster | Listener::Gateway => None,
-            Listener::Mqtt => listeners.mqtt.as_ref()?.tls.as_ref(),
-            Listener::Leafnode => listeners.leafnode.as_ref()?.tls.as_ref(),
-            Listener::WebSocket => listeners.websocket.as_ref()?.tls.as_ref(),
-        }
-    }
-
-    /// The entry of the certificates Secret that holds the previous certificate. Servers do not mount it.
-    fn former_entry(self) -> String {
-        format!("{}-former.crt", self.name())
-    }
-
-    /// Entries of the Secret that servers mount, and the names of the files they become.
-    pub fn entries(self) -> [(String, &'static str); 3] {
-        let name = self.name();
-        [
-            (format!("{name}.crt"), "tls.crt"),
-            (format!("{name}.key"), "tls.key"),
-            (format!("{name}-ca.crt"), "ca.crt"),
-        ]
-    }
 }
 
 impl Certificates {

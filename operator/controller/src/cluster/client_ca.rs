@@ -20,8 +20,10 @@ use super::{build, x509};
 use crate::names;
 
 const PEM_END: &str = "-----END CERTIFICATE-----";
+/// The names by which clients reach a listener through `kubectl port-forward`.
+const FORWARDED_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
-/// Gives the listeners with `tls.managed` their certificates. Deterministic except for newly generated keys.
+/// Gives the client listeners with managed TLS their certificates. Deterministic except for newly generated keys.
 ///
 /// # Errors
 /// A key or certificate could not be generated.
@@ -33,10 +35,13 @@ pub fn issue(
 ) -> Result<(), rcgen::Error> {
     let mut managed = Listener::ALL.to_vec();
     managed.retain(|listener| listener.is_managed(&valid.spec));
-    if managed.is_empty() {
+    // The CA's Secret also holds the record of `default_tls`, which must stay current while no listener uses the CA.
+    if managed.is_empty() && found.client_ca.is_none() {
         return Ok(());
     }
+    managed.retain(|listener| *listener != Listener::Gateway);
     let hosts = managed.iter().flat_map(|it| build::hosts(valid, *it));
+    let hosts = hosts.chain(FORWARDED_HOSTS.map(str::to_owned));
     let purpose = Purpose {
         role: "client",
         cluster: &valid.name,

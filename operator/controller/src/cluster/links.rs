@@ -21,6 +21,7 @@ use super::dereference::Found;
 use super::validate::Invalid;
 use crate::difference::hash;
 use crate::names;
+use crate::secrets::LEAFNODE_CA_KEY;
 
 pub const CREDS: &str = "user.creds";
 pub const USERNAME: &str = "username";
@@ -244,6 +245,10 @@ fn entries(
     let mut entries = Vec::new();
     if let Some(name) = &spec.credentials_secret_name {
         entries.extend(credentials(name, secret(name)?)?);
+        // WebSocket URLs lead to another listener.
+        if spec.tls.is_none() && !spec.urls.iter().any(|url| url.starts_with("ws")) {
+            entries.extend(listener_authority(name, secret(name)?)?);
+        }
     }
     if let Some(tls) = &spec.tls {
         let tls = TlsSecret::of(&tls.secret_name, secret(&tls.secret_name)?);
@@ -277,6 +282,22 @@ fn credentials(name: &str, secret: &Secret) -> Result<Vec<(&'static str, String)
     })?;
     let password = password.expose().to_owned();
     Ok(vec![(USERNAME, user), (PASSWORD, password)])
+}
+
+/// The CA of the remote's leafnode listener, if the credentials are a User's Secret that has it.
+fn listener_authority(
+    name: &str,
+    secret: &Secret,
+) -> Result<Option<(&'static str, String)>, Problem> {
+    let authority = text(secret, LEAFNODE_CA_KEY);
+    if authority.is_empty() {
+        return Ok(None);
+    }
+    certificates::check_authority(&authority).map_err(|why| {
+        let message = format!("{LEAFNODE_CA_KEY} of Secret {name} is unusable as a CA: {why}");
+        Problem::new(Reason::CertificateUnusable, message)
+    })?;
+    Ok(Some((CA, authority)))
 }
 
 fn certificates(tls: TlsSecret) -> Result<Vec<(&'static str, String)>, Problem> {

@@ -25,7 +25,7 @@ use super::roll::Decision;
 use super::route_tls::RouteTls;
 use super::scale::{Next, Plan};
 use super::validate::ValidCluster;
-use super::zones;
+use super::{default_tls, zones};
 use crate::conditions::{self, ConditionState};
 use crate::context::{Context, MANAGER};
 use crate::names;
@@ -110,6 +110,11 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
         refusal.correct(&mut states);
     }
     states.push(zones::condition(reports));
+    states.push(default_tls::condition(
+        cluster,
+        &valid.served().spec,
+        situation.observed,
+    ));
     states.extend(super::logins::condition(valid));
     let responding = situation.servers.iter().filter_map(|server| {
         Some(super::token_login::Broker {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use api::User;
-use api::user::{AuthMethod, SecretEntry, SecretTemplate};
+use api::user::{AuthMethod, ConnectionType, SecretEntry, SecretTemplate};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use k8s_openapi::ByteString;
@@ -32,6 +32,7 @@ const USERNAME_KEY: &str = "username";
 const PASSWORD_KEY: &str = "password";
 const MQTT_URL_KEY: &str = "mqtt-url";
 const MQTT_CA_KEY: &str = "mqtt-ca.crt";
+pub const LEAFNODE_CA_KEY: &str = "leafnode-ca.crt";
 const DEFAULT_TYPE: &str = "Opaque";
 /// Names the User in a Secret into which an earlier release also wrote keys. It replaces the owner reference, which would make
 /// Kubernetes delete the keys along with the User. A Restore sets it too, for a User that may not exist yet.
@@ -49,6 +50,8 @@ pub struct ConnectionDetails {
     pub mqtt_url: Option<String>,
     /// The CAs of the MQTT listener's certificate, in PEM.
     pub mqtt_authorities: Option<String>,
+    /// The CAs of the leafnode listener's certificate, in PEM.
+    pub leafnode_authorities: Option<String>,
 }
 
 /// Stores the credentials of one User in its Secret, and delegates all other entries to another store.
@@ -65,6 +68,7 @@ struct Plan {
     name: String,
     template: SecretTemplate,
     method: AuthMethod,
+    is_leafnode: bool,
     connection_details: ConnectionDetails,
     owner: OwnerReference,
 }
@@ -234,6 +238,7 @@ fn holds_keys(secret: &core::Secret) -> bool {
         PASSWORD_KEY,
         MQTT_URL_KEY,
         MQTT_CA_KEY,
+        LEAFNODE_CA_KEY,
     ]
     .map(value);
     entries(secret).any(|name| is_key_entry(name) && !own.contains(&value(name)))
@@ -242,11 +247,17 @@ fn holds_keys(secret: &core::Secret) -> bool {
 impl Plan {
     fn new(user: &User, connection_details: &ConnectionDetails) -> Plan {
         let template = user.spec.secret_template.clone().unwrap_or_default();
+        let mut connection_types = user
+            .spec
+            .limits
+            .iter()
+            .flat_map(|it| &it.allowed_connection_types);
         Plan {
             namespace: user.namespace().unwrap_or_default(),
             name: template.name.clone().unwrap_or_else(|| user.name_any()),
             template,
             method: user.spec.auth_method,
+            is_leafnode: connection_types.any(|it| *it == ConnectionType::Leafnode),
             connection_details: connection_details.clone(),
             owner: OwnerReference {
                 // After a rollback, 0.4.0 would stop a Bridge whose Secret names another version.
@@ -297,6 +308,10 @@ impl Plan {
         ]);
         if let Some(authorities) = &self.connection_details.authorities {
             data.insert(CA_KEY.to_owned(), bytes(authorities));
+        }
+        let leafnode_authorities = self.connection_details.leafnode_authorities.as_deref();
+        if let Some(authorities) = leafnode_authorities.filter(|_| self.is_leafnode) {
+            data.insert(LEAFNODE_CA_KEY.to_owned(), bytes(authorities));
         }
         if let Some(Password { username, password }) = password {
             data.insert(USERNAME_KEY.to_owned(), bytes(&username));

@@ -11,8 +11,6 @@ use reconcile::Brokers;
 use reconcile::token_login::Issuers;
 use serde_json::Value;
 
-use crate::names;
-
 /// A Cluster as a dynamic object, so that only the relevant fields have to be parsed.
 pub type ClusterObject = DynamicObject;
 
@@ -23,6 +21,8 @@ const CLIENT_PORT: u16 = 4222;
 pub struct ClusterView {
     pub namespace: String,
     pub name: String,
+    /// Whether the status has endpoints. The spec does not tell which listeners use TLS.
+    pub is_served: bool,
     /// Whether client connections use TLS now, which can differ from the spec until brokers restart.
     pub encrypts: bool,
     /// Whether clients must present certificates.
@@ -75,15 +75,11 @@ impl ClusterView {
         let namespace = object.metadata.namespace.clone().unwrap_or_default();
         let name = object.metadata.name.clone().unwrap_or_default();
         let served = &object.data["status"]["endpoints"];
-        let host = format!("{}.{namespace}.svc", names::mqtt_service(&name));
-        let mqtt_url = match served_url(object) {
-            Some(_) => served["mqtt"].as_str().map(str::to_owned),
-            None => mqtt.as_ref().map(|mqtt| names::mqtt_url(mqtt, &host)),
-        };
         ClusterView {
             namespace,
             name,
-            encrypts: served_url(object).map_or(tls.is_object(), |url| url.starts_with("tls:")),
+            is_served: served_url(object).is_some(),
+            encrypts: served_url(object).is_some_and(|url| url.starts_with("tls:")),
             verifies: served["clientVerify"]
                 .as_bool()
                 .unwrap_or(tls["verify"] == true),
@@ -98,7 +94,7 @@ impl ClusterView {
             mqtt_replicas: mqtt
                 .as_ref()
                 .and_then(|mqtt| mqtt.local_replicas(brokers, domain)),
-            mqtt_url,
+            mqtt_url: served["mqtt"].as_str().map(str::to_owned),
             awaited_restore: awaited_restore(object),
             is_hibernated: spec["hibernated"] == true,
             shares_accounts: spec["gateway"].is_object() || spec["keysFrom"].is_object(),
@@ -226,7 +222,12 @@ fn awaited_restore(object: &ClusterObject) -> Option<String> {
 fn certificate_revisions(object: &ClusterObject) -> Vec<String> {
     let used = object.data["status"]["certificates"].as_array();
     let used = used.into_iter().flatten();
-    let of_users = used.filter(|one| one["listener"] == "client" || one["listener"] == "mqtt");
+    let of_users = used.filter(|one| {
+        matches!(
+            one["listener"].as_str(),
+            Some("client" | "mqtt" | "leafnode")
+        )
+    });
     let revisions = of_users.filter_map(|one| one["revision"].as_str());
     revisions.map(str::to_owned).collect()
 }

@@ -180,7 +180,11 @@ impl Sites {
             let found = found.map_err(|error| not_yet(Reason::KeyStoreNotReady, &error))?;
             seeds.push(found.ok_or_else(|| no_keys(cluster))?);
         }
-        let mut presented = match cluster.encrypts || cluster.encrypts_mqtt() {
+        if !cluster.is_served {
+            let message = format!("Cluster {} has no endpoints yet", cluster.id());
+            return Err(not_yet(Reason::ClusterNotReady, &message));
+        }
+        let mut presented = match cluster.encrypts || !cluster.certificate_revisions.is_empty() {
             true => self.certificates(cluster).await?,
             false => BTreeMap::new(),
         };
@@ -193,6 +197,7 @@ impl Sites {
         };
         // Revocations must not wait for the MQTT certificate.
         let mqtt = presented.remove(&Listener::Mqtt).map(|mqtt| mqtt.authority);
+        let leafnode = presented.remove(&Listener::Leafnode).map(|it| it.authority);
         let [operator, system] = <[_; 2]>::try_from(seeds).map_err(|_| no_keys(cluster))?;
         Ok(SiteInputs {
             has_mqtt_certificate: mqtt.is_some(),
@@ -202,6 +207,7 @@ impl Sites {
                 authorities: tls.as_ref().map(|tls| tls.authorities.clone()),
                 mqtt_url: cluster.mqtt_url(),
                 mqtt_authorities: mqtt.filter(|authority| !authority.is_empty()),
+                leafnode_authorities: leafnode.filter(|authority| !authority.is_empty()),
             },
             tls,
             seeds: [operator, system],

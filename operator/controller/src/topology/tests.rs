@@ -71,7 +71,8 @@ fn clusters(clusters: &[(&str, Value)]) -> Vec<reflector::Store<DynamicObject>> 
     for (number, (name, spec)) in clusters.iter().enumerate() {
         let created = format!("2030-01-0{}T00:00:00Z", number + 1);
         let metadata = json!({"name": name, "namespace": "shop", "creationTimestamp": created});
-        let object = json!({"metadata": metadata, "spec": spec});
+        let status = json!({"endpoints": {"client": format!("nats://{name}.shop.svc:4222")}});
+        let object = json!({"metadata": metadata, "spec": spec, "status": status});
         let object = serde_json::from_value(object).expect("an object");
         writer.apply_watcher_event(&Event::InitApply(object));
     }

@@ -23,6 +23,7 @@ use super::super::overrides::Overrides;
 use super::super::route_tls::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, Rollout};
 use super::super::validate::{ValidCluster, ValidPool};
 use super::{Sizes, metadata, servers};
+use crate::cluster::default_tls;
 use crate::names;
 
 /// Hashes are short, because users compare them too. 64 bits suffice to distinguish all versions.
@@ -119,7 +120,9 @@ pub fn managed_ca(cluster: &ValidCluster, authority: &Authority) -> Secret {
 
 /// Clients trust this CA, so it outlives the Cluster like the keys.
 pub fn client_ca(cluster: &ValidCluster, authority: &Authority) -> Secret {
-    retained(cluster, managed_ca(cluster, authority))
+    let mut data = authority.data();
+    data.extend([default_tls::record(&cluster.served().spec)]);
+    retained(cluster, opaque(cluster, &authority.leaf.name, data))
 }
 
 fn retained(cluster: &ValidCluster, secret: Secret) -> Secret {

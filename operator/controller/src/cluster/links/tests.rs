@@ -247,3 +247,24 @@ fn the_condition_names_the_link_the_broker_and_the_cause() {
     assert_eq!(assess("shop-0", "").1.holds, Some(true));
     assert_eq!(state::condition(&[]), None);
 }
+
+#[test]
+fn a_remote_trusts_the_ca_in_its_users_secret_unless_the_spec_names_another() {
+    let own = certificate("own").authority;
+    for (url, names_ca, expected) in [
+        ("tls://hub:7422", false, true),
+        ("nats://hub:7422", false, true),
+        ("wss://hub:443", false, false),
+        ("tls://hub:7422", true, false),
+    ] {
+        let mut linked = Linked::new();
+        let entries = [(USERNAME, "a"), (PASSWORD, "b"), (LEAFNODE_CA_KEY, &own)];
+        linked.secret("login", &entries);
+        let remote = &mut linked.cluster.spec.leafnode_remotes[0];
+        remote.urls = vec![url.to_owned()];
+        remote.tls.take_if(|_| !names_ca);
+        let valid = linked.valid();
+        let trusted = valid.remotes[0].resolved.as_ref().unwrap().entry(CA);
+        assert_eq!(trusted == Some(&own), expected, "{url}");
+    }
+}

@@ -81,7 +81,8 @@ impl Commit {
     }
 
     fn spec(&self) -> Value {
-        let mut spec = json!({"replicas": BROKERS.len()});
+        let mut spec =
+            json!({"replicas": BROKERS.len(), "listeners": {"client": {"plaintext": true}}});
         for field in &self.fields {
             match field {
                 Field::Tls => spec["listeners"]["client"] = json!({"tls": {"managed": true}}),

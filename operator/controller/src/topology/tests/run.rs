@@ -168,7 +168,11 @@ impl Run {
         context.client = kube::Client::new(service, "shop");
         let mut clusters = Writer::new(ClusterView::resource());
         if self.has_cluster {
-            let cluster = json!({"metadata": self.cluster_metadata, "spec": {"replicas": 3, "allowedNamespaces": ["*"]}});
+            let cluster = json!({
+                "metadata": self.cluster_metadata,
+                "spec": {"replicas": 3, "allowedNamespaces": ["*"]},
+                "status": {"endpoints": {"client": "nats://main.shop.svc:4222"}},
+            });
             clusters.apply_watcher_event(&Event::Apply(serde_json::from_value(cluster).unwrap()));
         }
         let world = World {

@@ -19,6 +19,7 @@ fn connection_details() -> ConnectionDetails {
         authorities: None,
         mqtt_url: Some("mqtt://weir-mqtt.shop.svc:1883".to_owned()),
         mqtt_authorities: None,
+        leafnode_authorities: None,
     }
 }
 
