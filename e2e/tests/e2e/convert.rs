@@ -183,7 +183,9 @@ fn chart_values_become_a_cluster_with_the_same_logins() {
     let login = |name: &str, secret: &str, key: &str| json!({"username": name, "passwordSecretRef": {"name": secret, "key": key}, "userRef": {"name": format!("shop-{name}")}});
     let cluster = json!({
         "replicas": 3, "storage": {"size": "20Gi", "className": "fast"}, "jetstream": {"memoryStore": "256Mi"}, "overcommitStorage": true,
-        "listeners": {"client": {"noAdvertise": true}, "websocket": {"tls": {"secretName": "websocket-tls"}}, "leafnode": {}},
+        "listeners": {
+            "client": {"noAdvertise": true, "plaintext": true}, "websocket": {"tls": {"secretName": "websocket-tls"}}, "leafnode": {"plaintext": true},
+        },
         "limits": {"maxPayload": "2Mi", "writeDeadline": "5s"}, "configOverrides": {"ping_max": 3},
         "resources": {"requests": {"cpu": "0.5", "memory": "1Gi"}, "limits": {"memory": 0}}, "nodeSelector": {"ssd": "on"}, "podTemplate": {"onePerNode": true},
         "logins": [
@@ -230,6 +232,53 @@ fn chart_values_become_a_cluster_with_the_same_logins() {
         "promExporter",
     ];
     assert_eq!(converted.lost(), lost);
+}
+
+#[test]
+fn only_listeners_that_certainly_had_no_tls_stay_plaintext() {
+    let listeners = |config: &str| {
+        let converted = convert(format!("config: {config}"), &[]);
+        converted.spec("Cluster", "main")["listeners"].clone()
+    };
+    let all = "{websocket: {enabled: true}, mqtt: {enabled: true, tls: {enabled: false}}, leafnodes: {enabled: true}}";
+    let plaintext = json!({"plaintext": true});
+    assert_eq!(
+        listeners(all),
+        json!({"client": plaintext, "websocket": plaintext, "mqtt": plaintext, "leafnode": plaintext})
+    );
+    assert_eq!(
+        listeners("{mqtt: {enabled: true, merge: {tls: {cert_file: a}}}}"),
+        json!({"client": plaintext, "mqtt": {}})
+    );
+    for hidden in [
+        "{merge: {tls: {cert_file: a}}}",
+        "{merge: {$include: tls.conf}}",
+        "{nats: {tls: {enabled: 'true'}}}",
+        "{patch: [{op: add, path: /tls, value: {cert_file: a}}]}",
+    ] {
+        assert_eq!(listeners(hidden), Value::Null, "{hidden}");
+    }
+    let incomplete = helm_release("nats", &json!({"valuesFrom": [{"name": "tls"}]}));
+    let converted = convert(incomplete.to_string(), &[]);
+    assert_eq!(converted.spec("Cluster", "main")["listeners"], Value::Null);
+    assert!(converted.notes.contains("listeners.client.plaintext"));
+}
+
+#[test]
+fn only_a_monitoring_port_that_was_published_stays_open() {
+    let published = "service: {ports: {monitor: {enabled: true}}}";
+    for (values, expected) in [
+        (published.to_owned(), json!({"monitorLogin": false})),
+        ("promExporter: {enabled: true}".to_owned(), Value::Null),
+        (
+            format!("{published}\nconfig: {{monitor: {{tls: {{enabled: true}}}}}}"),
+            Value::Null,
+        ),
+    ] {
+        let converted = convert(&values, &[]);
+        let policy = &converted.spec("Cluster", "main")["networkPolicy"];
+        assert_eq!(*policy, expected, "{values}");
+    }
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod accounts;
 mod config;
+mod exposure;
 mod permissions;
 mod pods;
 
@@ -109,7 +110,7 @@ pub fn merge(values: &mut Value, later: Value) {
     }
 }
 
-/// Unless the values are complete, authentication may be configured in the others.
+/// Unless the values are complete, authentication and TLS may be configured in the others.
 pub fn convert(
     mut values: Source,
     name: &str,
@@ -130,7 +131,7 @@ pub fn convert(
     let replicas = replicas(&mut values, out);
     spec["replicas"] = replicas.clone();
     let has_jetstream = storage(&mut values, &mut spec, out);
-    config::convert(&mut values, &mut spec, out);
+    config::convert(&mut values, is_complete, &mut spec, out);
     let of_cluster = |paths: &[&str], default: u64| {
         let size = paths
             .iter()

@@ -3,7 +3,7 @@
 use api::Quantity;
 use serde_json::Value;
 
-use super::{drop_default, is_enabled};
+use super::{drop_default, exposure, is_enabled};
 use crate::output::set;
 use crate::source::{Source, object};
 use crate::{Conversion, Severity};
@@ -107,7 +107,7 @@ const LISTENERS: [(&str, &str, u16); 4] = [
     ("leafnodes", "leafnode", 7422),
 ];
 
-pub fn convert(values: &mut Source, spec: &mut Value, out: &mut Conversion) {
+pub fn convert(values: &mut Source, is_complete: bool, spec: &mut Value, out: &mut Conversion) {
     for (block, listener, port) in LISTENERS {
         let (path, target) = (format!("config.{block}"), format!("listeners.{listener}"));
         if block != "nats" {
@@ -117,8 +117,13 @@ pub fn convert(values: &mut Source, spec: &mut Value, out: &mut Conversion) {
             set(spec, &target, object());
         }
         drop_default(values, &format!("{path}.port"), port);
-        tls(values, block, &target, spec, out);
+        if is_enabled(values, &format!("{path}.tls"), false) {
+            tls(values, block, &target, spec, out);
+        } else {
+            exposure::plaintext(values, block, &target, is_complete, spec, out);
+        }
     }
+    exposure::monitoring(values, spec, out);
     if values.flag("config.cluster.noAdvertise") != Some(false) && spec["replicas"] != 1 {
         set(spec, "listeners.client.noAdvertise", true);
     }
@@ -188,10 +193,7 @@ pub fn convert(values: &mut Source, spec: &mut Value, out: &mut Conversion) {
 
 fn tls(values: &mut Source, block: &str, listener: &str, spec: &mut Value, out: &mut Conversion) {
     let path = format!("config.{block}.tls");
-    if !is_enabled(values, &path, false) {
-        return;
-    }
-    // Without a name the Cluster is invalid, which is better than a listener in plaintext.
+    // Without a name the Cluster is invalid, which is better than a certificate that the clients do not trust.
     set(spec, &format!("{listener}.tls"), object());
     set(
         spec,
