@@ -2,6 +2,7 @@
 
 mod cluster;
 pub mod local;
+mod trust;
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -11,7 +11,7 @@ use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 use reconcile::{Caller, Environment, Servers, Tls};
 
-use super::{Access, Options, account_title, name_of};
+use super::{Access, Options, account_title, name_of, trust};
 use crate::forward::{Forward, Remote, Target};
 use crate::{kubernetes, system};
 
@@ -54,10 +54,14 @@ pub async fn access(options: &Options) -> anyhow::Result<(Access, Forward)> {
         }
     }
 
-    let is_encrypted = match cluster.status.as_ref().and_then(|it| it.endpoints.as_ref()) {
-        Some(endpoints) => endpoints.client.starts_with("tls:"),
-        None => cluster.spec.listeners.client.tls.is_some(),
-    };
+    let endpoints = cluster.status.as_ref().and_then(|it| it.endpoints.as_ref());
+    let is_encrypted = trust::is_encrypted(endpoints, &cluster.spec.listeners.client);
+    if is_encrypted && login.ca.is_none() {
+        authorities = trust::authorities(&secrets, &name).await.or(authorities);
+        if authorities.is_none() && options.connection.has_credentials() {
+            authorities = authorities_of_users(&client, namespace, &name, options).await;
+        }
+    }
     let tls = is_encrypted.then(|| Tls {
         authorities: authorities.unwrap_or_default(),
         server_name: Some(format!("{name}.{namespace}.svc")),
@@ -65,9 +69,7 @@ pub async fn access(options: &Options) -> anyhow::Result<(Access, Forward)> {
     });
     let tls = with_files(tls, &login)?;
     if tls.as_ref().is_some_and(|tls| tls.authorities.is_empty()) {
-        bail!(
-            "Cluster {name} uses TLS, and no readable User's Secret has its ca.crt; pass --tlsca"
-        );
+        bail!("Cluster {name} uses TLS, and no Secret that you may read has its CA; pass --tlsca");
     }
     let remote = Remote {
         client: client.clone(),
@@ -160,6 +162,22 @@ async fn candidates(
         accounts.entry(title).or_default().push(user);
     }
     Ok(accounts)
+}
+
+/// The CA bundle in a User's Secret, for a caller who brings other credentials.
+async fn authorities_of_users(
+    client: &Client,
+    namespace: &str,
+    cluster: &str,
+    options: &Options,
+) -> Option<String> {
+    let accounts = candidates(client, namespace, cluster, options).await.ok()?;
+    for users in accounts.values() {
+        if let Ok((_, _, Some(authorities))) = first_login(client, users).await {
+            return Some(authorities);
+        }
+    }
+    None
 }
 
 /// The name, credentials and CA bundle of the first User whose Secret can be read.
