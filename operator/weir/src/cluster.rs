@@ -64,6 +64,8 @@ pub fn localize(name: String, mut spec: ClusterSpec) -> (LocalCluster, Vec<Strin
     spec.replicas = defaults.replicas;
     // A local cluster reserves no storage anyway.
     spec.overcommit_storage = defaults.overcommit_storage;
+    // Local listeners are on loopback, and always plaintext.
+    spec.listeners.client.plaintext = false;
     let ignored = differences("", &json!(spec), &json!(defaults));
     if !ignored.is_empty() {
         notes.push(format!(
@@ -190,6 +192,12 @@ mod tests {
                 "{spec}: {found:?}"
             );
         }
+    }
+
+    #[test]
+    fn plaintext_needs_no_note() {
+        let (_, notes) = local("listeners: {client: {plaintext: true}, mqtt: {plaintext: true}}");
+        assert!(notes.is_empty(), "{notes:?}");
     }
 
     #[test]
