@@ -59,6 +59,7 @@ pub fn examine(observation: &Observation) -> Vec<Finding> {
         );
         found.extend(readiness(resource, observation.now));
         found.extend(refused_reload(resource));
+        found.extend(unapproved_tls(resource));
         found.extend(deadlines(resource, observation.now));
     }
     found
@@ -131,6 +132,19 @@ fn refused_reload(resource: &Resource) -> Option<Finding> {
     };
     let remedy = "If they are urgent, open a maintenance window or delete the pods one at a time";
     Some(finding.with_remedy(Some(remedy)).note_if(true))
+}
+
+/// A note for a Cluster with a listener that stays plaintext until TLS is approved. Plaintext that the spec asks for gets none.
+fn unapproved_tls(resource: &Resource) -> Option<Finding> {
+    let found = condition(resource, api::cluster::LISTENERS_ENCRYPTED, "False")
+        .filter(|it| it["reason"] == Reason::TlsAwaitsApproval.as_str())?;
+    let finding = Finding::new(
+        Check::TlsAwaitsApproval,
+        id(resource),
+        "serves plaintext until TLS is approved",
+        string(&found["message"]),
+    );
+    Some(finding.note_if(true))
 }
 
 fn deadlines(resource: &Resource, now: f64) -> Vec<Finding> {

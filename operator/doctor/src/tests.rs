@@ -239,6 +239,27 @@ fn a_ready_cluster_is_reported_if_its_changes_wait_for_a_restart() {
 }
 
 #[test]
+fn plaintext_is_no_fault_and_is_noted_only_while_tls_awaits_approval() {
+    for (status, reason, expected) in [
+        ("True", "Encrypted", None),
+        ("False", "PlaintextRequested", None),
+        ("False", "TlsAwaitsApproval", Some(Check::TlsAwaitsApproval)),
+    ] {
+        let listeners = json!({"type": "ListenersEncrypted", "status": status, "reason": reason});
+        let mut observation = Observation::default();
+        observe(&mut observation, "a", &json!({}), &json!({}));
+        observation.resources.push(Resource {
+            status: json!({"conditions": [{"type": "Ready", "status": "True"}, listeners]}),
+            ..Resource::default()
+        });
+        let diagnosis = diagnose(&observation);
+        assert_eq!(checks(&diagnosis), [], "{reason}");
+        let noted = Vec::from_iter(diagnosis.notes.iter().map(|it| it.check));
+        assert_eq!(noted, expected.as_slice(), "{reason}");
+    }
+}
+
+#[test]
 fn bridges_backups_and_stalled_resources_are_found_by_their_status() {
     let now = "2026-01-01T01:00:00Z";
     let not_ready = |type_, status, reason| json!({"conditions": [{"type": type_, "status": status, "reason": reason, "lastTransitionTime": now}]});

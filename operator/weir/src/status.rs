@@ -1,5 +1,6 @@
 //! `weir status`: clusters, servers, leaders, replicas, and why something is not ready.
 
+use api::cluster::LISTENERS_ENCRYPTED;
 use serde_json::Value;
 
 use crate::kubernetes::{self, Found, KINDS, Where};
@@ -80,6 +81,11 @@ fn of_cluster(cluster: &Found) -> String {
         {
             text += &format!("  {type_} is {found}: {reason}: {message}\n");
         }
+    }
+    if let Some((_, reason, message)) = cluster.condition(LISTENERS_ENCRYPTED)
+        && reason == api::Reason::TlsAwaitsApproval.as_str()
+    {
+        text += &format!("  {LISTENERS_ENCRYPTED} is False: {reason}: {message}\n");
     }
     let members = status["members"].as_array().into_iter().flatten();
     let rows: Vec<[String; 6]> = members.map(member).collect();
@@ -270,6 +276,16 @@ mod tests {
             );
         }
         assert!(status(&[]).contains("-A"));
+    }
+
+    #[test]
+    fn plaintext_is_shown_only_while_tls_awaits_approval() {
+        for (reason, is_shown) in [("TlsAwaitsApproval", true), ("PlaintextRequested", false)] {
+            let condition =
+                json!({"type": LISTENERS_ENCRYPTED, "status": "False", "reason": reason});
+            let cluster = found("Cluster", json!({}), json!({"conditions": [condition]}));
+            assert_eq!(of_cluster(&cluster).contains(reason), is_shown, "{reason}");
+        }
     }
 
     #[test]
