@@ -1,4 +1,5 @@
-# Three brokers, each with its own volume, spread across nodes and zones where possible.
+# Three brokers, each with its own volume, spread across nodes and zones where possible. Clients connect with TLS,
+# and find the Cluster's CA in their User's Secret.
 #   kubectl apply -f examples/cluster.yaml -f examples/orders.yaml
 apiVersion: weir.dev/v1
 kind: Cluster
@@ -9,8 +10,6 @@ spec:
   storage:
     size: 2Gi
   # Replicas spread over zones by themselves. A broker in zone eu-1 has the tag zone:eu-1, for a stream's placement.
-  # For TLS with the Cluster's own CA:
-  # listeners: {client: {tls: {managed: true}}}
   resources:
     requests:
       cpu: 100m

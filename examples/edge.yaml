@@ -20,10 +20,9 @@ spec:
     # The local account. The credentials select the account at the hub.
     accountRef:
       name: store
-    urls: ["nats://hub-leafnode:7422"]
+    urls: ["tls://hub-leafnode:7422"]
+    # It also has the ca.crt that verifies the hub.
     credentialsSecretName: store-1-link
-    # A Secret with the ca.crt that verifies the hub:
-    # tls: {secretName: hub-ca}
 ---
 apiVersion: weir.dev/v1
 kind: Account

@@ -1,8 +1,8 @@
-# A cluster exposed to clients outside Kubernetes through a load balancer, with TLS.
+# A cluster exposed to clients outside Kubernetes through a load balancer. Its certificate includes the external address.
 #
-# Before applying, replace example.com with your domain and `internal` with your cert-manager issuer. The issuer must
-# also sign in-cluster DNS names, so use a CA or Vault issuer. Without cert-manager, use `secretName` instead of
-# `issuerRef`, as in examples/secure.yaml.
+# Before applying, replace example.com with your domain. Browsers do not know the Cluster's own CA, so replace `internal`
+# with a cert-manager issuer that they trust. It must also sign in-cluster DNS names, so use a CA or Vault issuer. Without
+# cert-manager, use `secretName` instead of `issuerRef`, as in examples/secure.yaml.
 #
 #   kubectl apply -f examples/exposed.yaml
 #   kubectl get cluster.weir.dev exposed -o jsonpath={.status.endpoints}       # the load balancer's address
@@ -22,10 +22,6 @@ spec:
     size: 2Gi
   listeners:
     client:
-      tls:
-        issuerRef:
-          name: internal
-          kind: ClusterIssuer
       expose:
         # Use NodePort where no load balancer is available.
         type: LoadBalancer

@@ -3,8 +3,8 @@
 #   kubectl apply -f examples/gateways.yaml
 #   kubectl wait --for condition=LinksConnected --timeout 5m cluster.weir.dev/east cluster.weir.dev/west
 #
-# With west in another Kubernetes cluster, copy the Secret east-keys there, set `tls` and `expose` on both, and set `urls`
-# to the external addresses.
+# With west in another Kubernetes cluster, copy the Secret east-keys there, set `expose` on both, and set `urls` to the
+# external addresses. The gateways use mutual TLS, from a CA that is derived from those keys.
 apiVersion: weir.dev/v1
 kind: Cluster
 metadata:
@@ -16,8 +16,7 @@ spec:
   gateway:
     remotes:
     - name: west
-      urls: ["nats://west-gateway:7222"]
-    # tls: {secretName: east-gateway-tls}
+      urls: ["tls://west-gateway:7222"]
     # expose: {type: LoadBalancer, advertise: east.example.com}
 ---
 apiVersion: weir.dev/v1
@@ -33,7 +32,7 @@ spec:
   gateway:
     remotes:
     - name: east
-      urls: ["nats://east-gateway:7222"]
+      urls: ["tls://east-gateway:7222"]
 ---
 # Declared once, on one Cluster. Its Users can connect to both.
 apiVersion: weir.dev/v1

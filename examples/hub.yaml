@@ -17,7 +17,6 @@ spec:
       # Stores do not see each other's subscriptions.
       isolate: true
       # For leafnodes in other Kubernetes clusters:
-      # tls: {secretName: hub-tls}
       # expose: {type: LoadBalancer, advertise: hub.example.com}
 ---
 apiVersion: weir.dev/v1

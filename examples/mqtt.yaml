@@ -1,9 +1,8 @@
 # MQTT devices that log in with a username and a password, and a NATS application that stores what they publish.
 # docs/develop/mqtt.md uses this example. Locally: weir up examples/mqtt.yaml
 #
-# On Kubernetes, first create a Secret with a certificate for the names that devices connect to:
+# On Kubernetes, devices connect with TLS on port 8883:
 #
-#   kubectl create secret generic fleet-mqtt-tls --from-file=tls.crt --from-file=tls.key --from-file=ca.crt
 #   kubectl apply -f examples/mqtt.yaml
 #   kubectl get secret sensor-1 -o jsonpath='{.data.password}' | base64 -d     # also username, mqtt-url, mqtt-ca.crt
 apiVersion: weir.dev/v1
@@ -16,8 +15,6 @@ spec:
     size: 2Gi
   listeners:
     mqtt:
-      tls:
-        secretName: fleet-mqtt-tls
       # For devices outside Kubernetes, add:
       # expose: {type: LoadBalancer}
       # Discard the session and queue of a device that stays away for longer.

@@ -1,4 +1,5 @@
-# A cluster with TLS on every connection, and two accounts, one of which imports a subject from the other.
+# A cluster with your own certificate instead of the managed ones, and two accounts, one of which imports a subject from
+# the other.
 #
 # Create the TLS Secret first. Any CA will do; these commands create a test CA and certificate:
 #

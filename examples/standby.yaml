@@ -19,7 +19,7 @@ spec:
   - name: hub
     accountRef:
       name: standby-retail
-    urls: ["nats://hub-leafnode:7422"]
+    urls: ["tls://hub-leafnode:7422"]
     credentialsSecretName: standby-link
 ---
 apiVersion: weir.dev/v1

@@ -18,8 +18,7 @@ spec:
           valueFrom:
             secretKeyRef: {name: backend, key: url}
         - {name: NATS_CREDS, value: /etc/nats/user.creds}
-        # With TLS:
-        # - {name: NATS_CA, value: /etc/nats/ca.crt}
+        - {name: NATS_CA, value: /etc/nats/ca.crt}
         volumeMounts:
         - {name: nats, mountPath: /etc/nats, readOnly: true}
       volumes:

@@ -16,7 +16,8 @@ func connect(onClose func()) (*nats.Conn, error) {
 		nats.IgnoreAuthErrorAbort(), // new credentials may still be on their way
 		nats.ClosedHandler(func(*nats.Conn) { onClose() }),
 	}
-	if ca := os.Getenv("NATS_CA"); ca != "" {
+	ca := os.Getenv("NATS_CA")
+	if _, err := os.Stat(ca); err == nil { // absent with plaintext or a public CA
 		options = append(options, nats.RootCAs(ca))
 	}
 	return nats.Connect(os.Getenv("NATS_URL"), options...)

@@ -1,8 +1,8 @@
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import * as nats from "@nats-io/transport-node";
 
 export function connect() {
-  const { NATS_URL, NATS_CREDS = "", NATS_CA } = process.env;
+  const { NATS_URL, NATS_CREDS = "", NATS_CA = "" } = process.env;
   return nats.connect({
     servers: NATS_URL,
     name: "bookshop",
@@ -10,6 +10,6 @@ export function connect() {
     maxReconnectAttempts: -1,
     pingInterval: 5000,
     ignoreAuthErrorAbort: true, // new credentials may still be on their way
-    ...(NATS_CA && { tls: { caFile: NATS_CA } }),
+    ...(existsSync(NATS_CA) && { tls: { caFile: NATS_CA } }), // absent with plaintext or a public CA
   });
 }

@@ -27,24 +27,38 @@ fn manifests(folder: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+fn has_plaintext_listener(cluster: &Value) -> bool {
+    let listeners = cluster["listeners"]
+        .as_object()
+        .into_iter()
+        .flat_map(|all| all.values());
+    listeners
+        .chain([&cluster["gateway"]])
+        .any(|listener| listener["plaintext"] == true)
+}
+
+fn has_plaintext_link(cluster: &Value) -> bool {
+    let remotes = items(&cluster["leafnodeRemotes"]).chain(items(&cluster["gateway"]["remotes"]));
+    let urls = remotes.flat_map(|remote| items(&remote["urls"]));
+    urls.filter_map(Value::as_str)
+        .any(|url| !url.starts_with("tls://") && !url.starts_with("wss://"))
+}
+
 /// What a resource lacks.
 fn needs(kind: &str, spec: &Value) -> Vec<&'static str> {
     let has = |path: &str| spec.pointer(path).is_some();
     let is_replicated = spec["replicas"].as_u64().is_none_or(|count| count >= 3);
-    let mut listeners = spec["listeners"]
-        .as_object()
-        .into_iter()
-        .flat_map(|all| all.values());
-    let is_encrypted = |it: &Value| it["expose"].is_null() || !it["tls"].is_null();
-    let items = match kind {
+    let checklist = match kind {
         "Cluster" => vec![
             ("three brokers", is_replicated),
             ("storage.size", has("/storage/size")),
             ("the default syncInterval", !has("/jetstream/syncInterval")),
-            (
-                "TLS on exposed listeners",
-                listeners.all(is_encrypted) && is_encrypted(&spec["gateway"]),
-            ),
+            ("TLS on every listener", !has_plaintext_listener(spec)),
+            ("TLS in the URLs of its links", !has_plaintext_link(spec)),
         ],
         "Stream" => vec![
             ("three replicas", is_replicated),
@@ -62,7 +76,7 @@ fn needs(kind: &str, spec: &Value) -> Vec<&'static str> {
         "ScheduledBackup" => vec![("a passphrase", has("/passphraseSecretRef"))],
         _ => Vec::new(),
     };
-    let unmet = items.into_iter().filter(|(_, is_met)| !is_met);
+    let unmet = checklist.into_iter().filter(|(_, is_met)| !is_met);
     unmet.map(|(item, _)| item).collect()
 }
 
