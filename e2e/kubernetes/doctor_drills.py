@@ -58,13 +58,16 @@ def ready(names: str, namespace: str = PLATFORM) -> None:
     kubectl(f"wait --for condition=Ready --timeout {TIMEOUT_SECONDS}s {names}", namespace=namespace)
 
 
-def credentials() -> str:
-    return base64.b64decode(get("secret/clerk", TENANT)["data"]["user.creds"]).decode()
+def address() -> str:
+    return str(get("service/main")["spec"]["clusterIP"])
 
 
 def nats(words: str) -> str:
-    Path("clerk.creds").write_text(credentials())
-    return run(os.environ["NATS"], "--no-context", "--timeout=20s", "-s", get("service/main")["spec"]["clusterIP"], "--creds=clerk.creds", *words.split())
+    entries = get("secret/clerk", TENANT)["data"]
+    for name in ("user.creds", "ca.crt"):
+        Path(name).write_bytes(base64.b64decode(entries[name]))
+    login = ["-s", f"tls://{address()}:4222", "--creds=user.creds", "--tlsca=ca.crt"]
+    return run(os.environ["NATS"], "--no-context", "--timeout=20s", *login, *words.split())
 
 
 def helm(*values: str) -> None:
@@ -243,7 +246,7 @@ def failing_backup() -> None:
 @drill
 def broken_leafnode_link() -> None:
     def remotes(port: int) -> object:
-        return [{"name": "hub", "accountRef": {"name": "edge"}, "urls": [f"nats://hub-leafnode:{port}"], "credentialsSecretName": "link"}]
+        return [{"name": "hub", "accountRef": {"name": "edge"}, "urls": [f"tls://hub-leafnode:{port}"], "credentialsSecretName": "link"}]
 
     for name in ("hub", "edge"):
         apply("Account", name, spec={"clusterRef": {"name": name}})
@@ -299,6 +302,10 @@ def main() -> None:
     helm()
     for part in ("platform", "shop"):
         run("kubectl", "apply", "-k", ROOT / "examples/gitops" / part)
+    ready("wcl/main")
+    # This machine does not use the cluster's DNS, and the nats CLI verifies the host that it dials.
+    patch("wcl/main", listeners={"client": {"tls": {"managed": True, "dnsNames": [address()]}}})
+    kubectl(f"wait --for condition=ConfigApplied --timeout {TIMEOUT_SECONDS}s wcl/main")
     ready("wcl/main")
     ready("wusr/clerk wcon/shipping", TENANT)
     nats(f"publish orders.placed kept --jetstream --count {MESSAGES}")

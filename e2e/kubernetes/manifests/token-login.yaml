@@ -21,7 +21,8 @@ metadata: {name: main, namespace: tokens}
 spec:
   replicas: 1
   storage: {size: 1Gi, retention: {whenDeleted: Delete, whenScaled: Delete}}
-  listeners: {mqtt: {}}
+  # The scenario speaks both protocols on raw sockets.
+  listeners: {client: {plaintext: true}, mqtt: {plaintext: true}}
   allowedNamespaces: [tokens-rival]
   tokenLogin: {serviceAccounts: {}}
 ---

@@ -94,7 +94,7 @@ impl<'a> Lab<'a> {
 
     pub async fn connect_as(&self, user: &str) -> async_nats::Client {
         let client = &self.world.client;
-        let connecting = async || publishing::connect(client, NAMESPACE, CLUSTER_NAME, user).await;
+        let connecting = async || publishing::connect(client, NAMESPACE, user).await;
         wait(SOON, &format!("{user} connects"), connecting).await
     }
 

@@ -10,10 +10,14 @@
 //! - `controllers`: Flux and cert-manager.
 //! - `s3`: an S3 server for backups.
 //! - `machine`: how long it lets a process wait.
+//! - `endpoint`: where a client finds the brokers, and how it verifies them.
+//! - `cli`: the commands of `kubectl weir` that connect as a User.
 //! - `publishing`: the client that publishes, and what it is owed.
 //! - `prometheus`: a Prometheus of this machine that scrapes brokers and operator.
 
+mod cli;
 mod controllers;
+mod endpoint;
 mod evidence;
 mod lab;
 mod machine;
@@ -98,6 +102,7 @@ async fn main() -> ExitCode {
         outcome = show_all(&options, &mut world) => outcome,
         signal = told_to_stop() => Err(signal),
     };
+    endpoint::remove_authority_files();
     match outcome {
         Ok(failed) => ExitCode::from(u8::from(failed > 0)),
         Err(signal) => {

@@ -3,6 +3,7 @@
 use anyhow::ensure;
 use serde_json::{Value, json};
 
+use crate::endpoint::{AUTHORITY, Endpoint};
 use crate::objects::{CONSUMER, KV_BUCKET, Kind, LATER, Objects, SOON, STREAM, USER, wait};
 use crate::programs::kubectl;
 use crate::tenant::Session;
@@ -98,10 +99,17 @@ impl<'a> Place<'a> {
         publishing::credentials(&self.world.client, self.namespace, user).await
     }
 
-    pub async fn session(&self, cluster: &str, credentials: &str) -> anyhow::Result<Session> {
-        let address = publishing::address(&self.world.client, self.namespace, cluster).await?;
-        let open =
-            async || Session::open(format!("nats://{address}:4222"), credentials.to_owned()).await;
+    /// The CAs in a User's Secret.
+    pub async fn authority(&self, user: &str) -> anyhow::Result<String> {
+        publishing::entry(&self.world.client, self.namespace, user, AUTHORITY).await
+    }
+
+    /// Connects with these credentials to the brokers that the User's Secret names.
+    pub async fn session(&self, user: &str, credentials: &str) -> anyhow::Result<Session> {
+        let open = async || {
+            let endpoint = Endpoint::of_user(&self.world.client, self.namespace, user).await?;
+            Session::open(endpoint, credentials.to_owned()).await
+        };
         Ok(wait(SOON, "the credentials are accepted", open).await)
     }
 

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Ready;
-use std::io::Write as _;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use async_nats::{Event, jetstream};
 use e2e::{Ledger, Load};
 use k8s_openapi::ByteString;
@@ -15,6 +14,7 @@ use k8s_openapi::api::core::v1::{Secret, Service};
 use k8s_openapi::jiff::Timestamp;
 use kube::{Api, Client};
 
+use crate::endpoint::Endpoint;
 use crate::machine::Machine;
 
 /// Between two publishes.
@@ -23,28 +23,6 @@ const EVERY: Duration = Duration::from_millis(10);
 const GOES_ON: usize = 100;
 /// The entry of a User's Secret that holds its credentials file.
 const CREDENTIALS: &str = "user.creds";
-/// That of the authority whose certificates the brokers show, if they encrypt.
-const AUTHORITY: &str = "ca.crt";
-
-/// What a client speaks to brokers.
-#[derive(Clone, Copy, Debug)]
-pub enum Speaks {
-    Nats,
-    WebSocket,
-}
-
-impl Speaks {
-    /// Where it finds the brokers of a client Service.
-    fn url(self, address: IpAddr, is_encrypted: bool) -> String {
-        let (scheme, port) = match (self, is_encrypted) {
-            (Speaks::Nats, false) => ("nats", 4222),
-            (Speaks::Nats, true) => ("tls", 4222),
-            (Speaks::WebSocket, false) => ("ws", 8080),
-            (Speaks::WebSocket, true) => ("wss", 8080),
-        };
-        format!("{scheme}://{address}:{port}")
-    }
-}
 
 /// The longest time in which nothing was acknowledged.
 #[derive(Clone, Copy, Debug)]
@@ -152,8 +130,18 @@ pub async fn address(client: &Client, namespace: &str, service: &str) -> anyhow:
 
 /// The credentials file of a User.
 pub async fn credentials(client: &Client, namespace: &str, secret: &str) -> anyhow::Result<String> {
+    entry(client, namespace, secret, CREDENTIALS).await
+}
+
+/// One entry of a Secret, as text.
+pub async fn entry(
+    client: &Client,
+    namespace: &str,
+    secret: &str,
+    key: &str,
+) -> anyhow::Result<String> {
     let data = entries(client, namespace, secret).await?;
-    Ok(credentials_in(&data)?.to_owned())
+    Ok(text(&data, key)?.to_owned())
 }
 
 type Entries = BTreeMap<String, ByteString>;
@@ -163,11 +151,10 @@ pub async fn entries(client: &Client, namespace: &str, secret: &str) -> anyhow::
     Ok(secrets.get(secret).await?.data.unwrap_or_default())
 }
 
-fn credentials_in(data: &Entries) -> anyhow::Result<&str> {
-    let Some(credentials) = data.get(CREDENTIALS) else {
-        bail!("no {CREDENTIALS}, only {:?}", data.keys());
-    };
-    Ok(std::str::from_utf8(&credentials.0)?)
+pub fn text<'a>(data: &'a Entries, key: &str) -> anyhow::Result<&'a str> {
+    let bytes = data.get(key);
+    let bytes = bytes.with_context(|| format!("no {key}, only {:?}", data.keys()))?;
+    Ok(std::str::from_utf8(&bytes.0)?)
 }
 
 /// Says when something happens to a client's connection: pauses are explained by that.
@@ -180,41 +167,30 @@ fn tell(user: &str) -> impl Fn(Event) -> Ready<()> + Send + Sync + 'static {
     }
 }
 
-/// Connects as a User does: with what its Secret holds, through the client Service.
+/// Connects as a User does: with nothing but its Secret.
 pub async fn connect(
     client: &Client,
     namespace: &str,
-    service: &str,
     secret: &str,
 ) -> anyhow::Result<async_nats::Client> {
-    connect_with(Speaks::Nats, client, namespace, service, secret).await
+    connect_with(client, namespace, secret, std::convert::identity).await
 }
 
+/// The same, after `adapt` has changed the endpoint that the Secret names.
 pub async fn connect_with(
-    speaks: Speaks,
     client: &Client,
     namespace: &str,
-    service: &str,
     secret: &str,
+    adapt: impl FnOnce(Endpoint) -> Endpoint,
 ) -> anyhow::Result<async_nats::Client> {
-    let address = address(client, namespace, service).await?;
-    let data = entries(client, namespace, secret).await?;
-    let mut options = async_nats::ConnectOptions::with_credentials(credentials_in(&data)?)?
-        // Through the Service only, and away from a node that is lost after seconds.
-        .ignore_discovered_servers()
+    let endpoint = adapt(Endpoint::of_user(client, namespace, secret).await?);
+    let credentials = credentials(client, namespace, secret).await?;
+    let options = endpoint
+        .options(&credentials)?
+        // It leaves a lost node within seconds.
         .connection_timeout(Duration::from_secs(1))
         .ping_interval(Duration::from_secs(1))
         .event_callback(tell(secret))
         .reconnect_delay_callback(|_| Duration::from_millis(50));
-    // Read when it connects.
-    let mut file = tempfile::NamedTempFile::new()?;
-    let authority = data.get(AUTHORITY);
-    if let Some(authority) = authority {
-        file.write_all(&authority.0)?;
-        options = options
-            .require_tls(true)
-            .add_root_certificates(file.path().to_owned());
-    }
-    let url = speaks.url(address, authority.is_some());
-    Ok(options.connect(url).await?)
+    Ok(options.connect(endpoint.url()).await?)
 }

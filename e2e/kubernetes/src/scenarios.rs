@@ -9,6 +9,7 @@ mod converted;
 mod copied_volumes;
 mod credentials;
 mod dead_letters;
+mod default_tls;
 mod flux;
 mod full_volume;
 mod gitops;
@@ -306,6 +307,12 @@ const ALL: &[Scenario] = &[
     }),
     shown("isolation of Secrets", |world| {
         Box::pin(isolation::secrets(world))
+    }),
+    shown("default TLS", |world| {
+        Box::pin(default_tls::on_every_listener(world))
+    }),
+    shown("plaintext until approved", |world| {
+        Box::pin(default_tls::after_approval(world))
     }),
     shown("encryption", |world| Box::pin(tls::renewed(world))),
     shown("edge with store-and-forward", |world| {

@@ -1,10 +1,11 @@
 //! A namespace of its own whose Accounts are on the main Cluster, and clients that keep the credentials they started with.
 
 use anyhow::{bail, ensure};
+use async_nats::ConnectErrorKind;
 use async_nats::connection::State;
-use async_nats::{ConnectErrorKind, ConnectOptions};
 use serde_json::{Value, json};
 
+use crate::endpoint::Endpoint;
 use crate::objects::{ACCOUNT, CLUSTER, Kind, Objects, SOON, USER, wait};
 use crate::programs::kubectl;
 use crate::publishing;
@@ -19,7 +20,7 @@ pub struct Tenant<'a> {
 pub struct Session {
     pub client: async_nats::Client,
     pub credentials: String,
-    url: String,
+    endpoint: Endpoint,
 }
 
 impl<'a> Tenant<'a> {
@@ -63,10 +64,10 @@ impl<'a> Tenant<'a> {
     pub async fn session(&self, user: &str) -> anyhow::Result<Session> {
         self.objects(USER).ready(SOON, user).await;
         let client = &self.world.client;
-        let address = publishing::address(client, NAMESPACE, BROKERS).await?;
         let connecting = wait(SOON, "the User connects", async || {
             let credentials = publishing::credentials(client, self.namespace, user).await?;
-            Session::open(format!("nats://{address}:4222"), credentials).await
+            let endpoint = Endpoint::of_user(client, self.namespace, user).await?;
+            Session::open(endpoint, credentials).await
         });
         Ok(connecting.await)
     }
@@ -86,23 +87,20 @@ impl<'a> Tenant<'a> {
 }
 
 impl Session {
-    pub async fn open(url: String, credentials: String) -> anyhow::Result<Session> {
-        let client = ConnectOptions::with_credentials(&credentials)?
-            .connect(&url)
-            .await?;
+    pub async fn open(endpoint: Endpoint, credentials: String) -> anyhow::Result<Session> {
+        let options = endpoint.options(&credentials)?;
+        let client = options.connect(endpoint.url()).await?;
         Ok(Session {
             client,
             credentials,
-            url,
+            endpoint,
         })
     }
 
     /// Whether the brokers accept a new connection. Any failure other than a refusal is an error.
     pub async fn is_accepted(&self) -> anyhow::Result<bool> {
-        match ConnectOptions::with_credentials(&self.credentials)?
-            .connect(&self.url)
-            .await
-        {
+        let options = self.endpoint.options(&self.credentials)?;
+        match options.connect(self.endpoint.url()).await {
             Ok(_) => Ok(true),
             Err(error) if error.kind() == ConnectErrorKind::AuthorizationViolation => Ok(false),
             Err(error) => bail!(error),

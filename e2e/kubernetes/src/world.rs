@@ -169,7 +169,7 @@ impl World {
 
     /// A connection with the credentials of a User.
     pub async fn connect(&self, user: &str) -> anyhow::Result<async_nats::Client> {
-        let connecting = async || publishing::connect(&self.client, NAMESPACE, BROKERS, user).await;
+        let connecting = async || publishing::connect(&self.client, NAMESPACE, user).await;
         Ok(objects::wait(SOON, &format!("{user} connects"), connecting).await)
     }
 

@@ -28,6 +28,8 @@ struct Lost {
     /// The stream's last sequence before that backup began.
     last_seq_before: u64,
     credentials: String,
+    /// The CA with which its clients verified it.
+    authority: String,
     /// Credentials that were revoked before and after that backup.
     revoked: [String; 2],
 }
@@ -78,7 +80,7 @@ async fn back_up_under_load(origin: &Place<'_>) -> anyhow::Result<Lost> {
     origin.objects(USER).delete("former").await?;
     origin.objects(USER).gone("former").await;
 
-    let session = origin.session(BROKERS, &credentials).await?;
+    let session = origin.session("clerk", &credentials).await?;
     let publishing =
         Publishing::start(session.client.clone(), STREAM_NAME, "orders.placed").await?;
     let context = publishing.context().clone();
@@ -192,6 +194,7 @@ async fn back_up_under_load(origin: &Place<'_>) -> anyhow::Result<Lost> {
         backup,
         last_seq_before,
         credentials,
+        authority: origin.authority("clerk").await?,
         revoked,
     })
 }
@@ -249,12 +252,16 @@ async fn boot_from_backup(place: &Place<'_>, lost: &Lost) -> anyhow::Result<(Ses
     }
     place.all_ready().await;
 
-    let session = place.session(RESTORED, &lost.credentials).await?;
+    let session = place.session("clerk", &lost.credentials).await?;
     ensure!(
         place.credentials("clerk").await? == lost.credentials,
         "the credentials were replaced"
     );
-    let mut stale = place.session(RESTORED, &lost.credentials).await?;
+    ensure!(
+        place.authority("clerk").await? == lost.authority,
+        "the CA was replaced"
+    );
+    let mut stale = place.session("clerk", &lost.credentials).await?;
     for revoked in &lost.revoked {
         stale.credentials.clone_from(revoked);
         ensure!(
@@ -374,7 +381,7 @@ async fn into_another_account(place: &Place<'_>, messages: usize) -> anyhow::Res
 async fn lost_account(place: &Place<'_>) -> anyhow::Result<()> {
     place.objects(USER).ready(SOON, "auditor").await;
     let credentials = place.credentials("auditor").await?;
-    let former = place.session(RESTORED, &credentials).await?;
+    let former = place.session("auditor", &credentials).await?;
     let context = jetstream::new(former.client.clone());
     let before = e2e::read_stream(&context, STREAM_NAME).await;
     let public_key = async || {
@@ -407,7 +414,7 @@ async fn lost_account(place: &Place<'_>) -> anyhow::Result<()> {
     ensure!(public_key().await? == key, "the Account has another key");
     place.objects(USER).ready(SOON, "auditor").await;
     let session = place
-        .session(RESTORED, &place.credentials("auditor").await?)
+        .session("auditor", &place.credentials("auditor").await?)
         .await?;
     let after = e2e::read_stream(&jetstream::new(session.client), STREAM_NAME).await;
     ensure!(after.messages == before.messages, "the messages differ");

@@ -8,7 +8,7 @@ use kube::Api;
 use kube::api::ListParams;
 use serde_json::{Value, json};
 
-use super::{Outcome, tls};
+use super::Outcome;
 use crate::lab::{Lab, NAMESPACE};
 use crate::objects::{ACCOUNT, BRIDGE, Objects, SOON, STREAM, USER, condition, wait};
 use crate::programs::kubectl;
@@ -30,7 +30,6 @@ pub async fn life_cycle(world: &mut World) -> anyhow::Result<Outcome> {
     let restricted = "pod-security.kubernetes.io/enforce=restricted";
     kubectl(&["label", "namespace", NAMESPACE, restricted]).await?;
     let lab = Lab::new(world).await?;
-    tls::encrypt(world, &lab).await?;
     let rig = Rig {
         world,
         bridges: lab.objects(BRIDGE),

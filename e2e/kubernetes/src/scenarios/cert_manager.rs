@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::Outcome;
 use crate::controllers::Controllers;
+use crate::endpoint::Endpoint;
 use crate::objects::{CLUSTER, LATER, Objects, SOON, STREAM, wait};
 use crate::programs::kubectl;
 use crate::publishing::{self, Publishing};
@@ -38,7 +39,7 @@ pub async fn issued_and_renewed(world: &mut World) -> anyhow::Result<Outcome> {
     Objects::new(&world.client, STREAM, NAMESPACE)
         .ready(LATER, "load")
         .await;
-    // This machine does not use the cluster's DNS.
+    // A changed name makes cert-manager issue the certificate again.
     let address = publishing::address(&world.client, NAMESPACE, NAME).await?;
     let tls = json!({"dnsNames": [address.to_string()]});
     clusters
@@ -47,7 +48,9 @@ pub async fn issued_and_renewed(world: &mut World) -> anyhow::Result<Outcome> {
             json!({"spec": {"listeners": {"client": {"tls": tls}}}}),
         )
         .await?;
-    let connect = async || publishing::connect(&world.client, NAMESPACE, NAME, "app").await;
+    let connect = async || {
+        publishing::connect_with(&world.client, NAMESPACE, "app", Endpoint::by_address).await
+    };
     let client = wait(SOON, "the certificate has the Service's address", connect).await;
     clusters.ready(LATER, NAME).await;
     let publishing = Publishing::start(client, "LOAD", "load").await?;

@@ -154,7 +154,7 @@ async fn encrypt(clusters: &Objects) -> anyhow::Result<()> {
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "tls"}, "stringData": entries});
     let (_file, path) = file_with(&secret.to_string())?;
     kubectl(&["apply", "-n", NAMESPACE, "-f", &path]).await?;
-    let listeners = json!({"client": {"tls": {"secretName": "tls"}}});
+    let listeners = json!({"client": {"plaintext": null, "tls": {"secretName": "tls"}}});
     clusters
         .patch(NAME, json!({"spec": {"listeners": listeners}}))
         .await?;

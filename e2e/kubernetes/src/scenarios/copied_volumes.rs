@@ -19,7 +19,7 @@ pub async fn in_another_namespace(world: &mut World) -> anyhow::Result<Outcome> 
     origin.objects(CLUSTER).ready(LATER, BROKERS).await;
     origin.all_ready().await;
     let credentials = origin.credentials("clerk").await?;
-    let context = jetstream::new(origin.session(BROKERS, &credentials).await?.client);
+    let context = jetstream::new(origin.session("clerk", &credentials).await?.client);
     let ledger = e2e::Ledger::default();
     ledger
         .publish_all(&context, "orders.placed", MESSAGES)
@@ -51,7 +51,7 @@ pub async fn in_another_namespace(world: &mut World) -> anyhow::Result<Outcome> 
         elsewhere.credentials("clerk").await? == credentials,
         "the credentials were replaced"
     );
-    let session = elsewhere.session(BROKERS, &credentials).await?;
+    let session = elsewhere.session("clerk", &credentials).await?;
     let context = jetstream::new(session.client.clone());
     ledger.check(&e2e::read_stream(&context, STREAM_NAME).await);
     elsewhere.objects(USER).ready(SOON, "web").await;
@@ -83,7 +83,7 @@ pub async fn rescued(world: &mut World) -> anyhow::Result<Outcome> {
     clusters.ready(LATER, BROKERS).await;
     place.all_ready().await;
     let former = place.credentials("clerk").await?;
-    let context = jetstream::new(place.session(BROKERS, &former).await?.client);
+    let context = jetstream::new(place.session("clerk", &former).await?.client);
     let ledger = e2e::Ledger::default();
     ledger
         .publish_all(&context, "orders.placed", MESSAGES)
@@ -121,7 +121,7 @@ pub async fn rescued(world: &mut World) -> anyhow::Result<Outcome> {
     clusters.ready(LATER, BROKERS).await;
     place.all_ready().await;
     let credentials = place.credentials("clerk").await?;
-    let context = jetstream::new(place.session(BROKERS, &credentials).await?.client);
+    let context = jetstream::new(place.session("clerk", &credentials).await?.client);
     ledger.check(&e2e::read_stream(&context, STREAM_NAME).await);
 
     patch_volumes(json!({"persistentVolumeReclaimPolicy": "Delete"})).await?;

@@ -4,10 +4,11 @@ use anyhow::{Context as _, ensure};
 use serde_json::Value;
 
 use super::Outcome;
+use crate::endpoint::Endpoint;
 use crate::objects::{ACCOUNT, SOON, USER, wait};
 use crate::programs::kubectl;
 use crate::publishing;
-use crate::world::{BROKERS, Issued, NAMESPACE, World};
+use crate::world::{Issued, NAMESPACE, World};
 
 const NAME: &str = "courier";
 const ACCOUNT_NAME: &str = "depot";
@@ -74,9 +75,9 @@ pub async fn ended(world: &mut World) -> anyhow::Result<Outcome> {
 }
 
 async fn connect(world: &World, credentials: &str) -> anyhow::Result<()> {
-    let address = publishing::address(&world.client, NAMESPACE, BROKERS).await?;
-    let options = async_nats::ConnectOptions::with_credentials(credentials)?;
-    let client = options.connect(format!("nats://{address}:4222")).await?;
+    let endpoint = Endpoint::of_user(&world.client, NAMESPACE, NAME).await?;
+    let options = endpoint.options(credentials)?;
+    let client = options.connect(endpoint.url()).await?;
     client.flush().await?;
     Ok(())
 }

@@ -7,9 +7,9 @@ use futures::StreamExt as _;
 use serde_json::json;
 
 use super::Outcome;
+use crate::cli;
 use crate::objects::{CLUSTER, CONSUMER, LATER, SOON, STREAM, USER, condition, wait};
 use crate::place::Place;
-use crate::publishing;
 use crate::world::{BROKERS, World};
 
 const JOBS: u64 = 20;
@@ -23,7 +23,7 @@ pub async fn copied_and_redriven(world: &mut World) -> anyhow::Result<Outcome> {
     place.objects(CONSUMER).ready(LATER, "mailer").await;
     place.objects(USER).ready(SOON, "accountant").await;
     let credentials = place.credentials("accountant").await?;
-    let context = jetstream::new(place.session(BROKERS, &credentials).await?.client);
+    let context = jetstream::new(place.session("accountant", &credentials).await?.client);
 
     let consumer: PullConsumer = context
         .get_consumer_from_stream("mailer", "INVOICES")
@@ -52,13 +52,12 @@ pub async fn copied_and_redriven(world: &mut World) -> anyhow::Result<Outcome> {
     place.objects(CLUSTER).ready(LATER, BROKERS).await;
     holds(&context, [0, JOBS]).await;
 
-    let file = tempfile::NamedTempFile::new()?;
-    std::fs::write(&file, &credentials)?;
-    let address = publishing::address(&place.world.client, place.namespace, BROKERS).await?;
-    let (server, creds) = (format!("{address}:4222"), file.path().to_string_lossy());
-    crate::programs::kubectl(&[
-        "weir", "redrive", "FAILED", "-s", &server, "--creds", &creds,
-    ])
+    cli::run_as(
+        place.world,
+        place.namespace,
+        "accountant",
+        &["redrive", "FAILED"],
+    )
     .await?;
     holds(&context, [JOBS, 0]).await;
     place

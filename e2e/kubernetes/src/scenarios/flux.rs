@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::Outcome;
 use crate::controllers::Controllers;
+use crate::endpoint::Endpoint;
 use crate::objects::{
     ACCOUNT, CLUSTER, CONSUMER, KUSTOMIZATION, KV_BUCKET, LATER, Objects, SOON, condition, wait,
 };
@@ -153,11 +154,10 @@ pub async fn life_of_a_repository(world: &mut World) -> anyhow::Result<Outcome> 
         repository.verdict("shop", "True").await
     };
     // Flux has waited for everything, so nothing else needs to.
-    let address = publishing::address(&world.client, "messaging", "main").await?;
+    let endpoint = Endpoint::of_user(&world.client, "shop", "clerk").await?;
     let credentials = publishing::credentials(&world.client, "shop", "clerk").await?;
-    let client = async_nats::ConnectOptions::with_credentials(&credentials)?
-        .connect(address.to_string())
-        .await?;
+    let options = endpoint.options(&credentials)?;
+    let client = options.connect(endpoint.url()).await?;
     let context = jetstream::new(client.clone());
     context
         .get_key_value("sessions")

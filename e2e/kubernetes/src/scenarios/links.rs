@@ -9,8 +9,11 @@ use futures::StreamExt;
 use serde_json::{Value, json};
 
 use super::Outcome;
+use super::default_tls::is_encrypted;
 use super::site::Site;
+use crate::endpoint::{AUTHORITY, Endpoint};
 use crate::objects::{CLUSTER, LATER, SOON, STREAM, USER, wait};
+use crate::publishing;
 use crate::world::{World, identities};
 
 const LINKS: &str = "LinksConnected";
@@ -18,9 +21,10 @@ const LINKS: &str = "LinksConnected";
 pub async fn edge(world: &mut World) -> anyhow::Result<Outcome> {
     let site = Site::new(world, "edge", &["hub", "edge"]).await?;
     site.linked("store-1").await;
+    is_encrypted(&site.objects(CLUSTER), "hub").await?;
     let pods = identities(&world.brokers_of(site.namespace, "store-1").await?);
-    let till = site.connect("store-1", "till").await;
-    let office = site.connect("hub", "office").await;
+    let till = site.connect("till").await;
+    let office = site.connect("office").await;
     publish(&till, "sales.store-1.cash", 1..=20).await;
     holds(&office, "ALL_SALES", 20).await?;
 
@@ -80,8 +84,8 @@ async fn with_standby<'a>(world: &'a World, namespace: &'static str) -> anyhow::
 
 pub async fn standby(world: &mut World) -> anyhow::Result<Outcome> {
     let site = with_standby(world, "standby").await?;
-    let primary = site.connect("hub", "office").await;
-    let standby = site.connect("standby", "standby-office").await;
+    let primary = site.connect("office").await;
+    let standby = site.connect("standby-office").await;
     publish(&primary, "payments.card", 1..=20).await;
     holds(&standby, "PAYMENTS", 20).await?;
     // A client that is dropped while disconnected keeps reconnecting.
@@ -103,8 +107,8 @@ pub async fn standby(world: &mut World) -> anyhow::Result<Outcome> {
 
 pub async fn switchover(world: &mut World) -> anyhow::Result<Outcome> {
     let site = with_standby(world, "switchover").await?;
-    let primary = site.connect("hub", "office").await;
-    let standby = site.connect("standby", "standby-office").await;
+    let primary = site.connect("office").await;
+    let standby = site.connect("standby-office").await;
     publish(&primary, "payments.card", 1..=20).await;
     holds(&standby, "PAYMENTS", 20).await?;
     site.promote().await?;
@@ -122,6 +126,7 @@ pub async fn gateway(world: &mut World) -> anyhow::Result<Outcome> {
     let site = Site::new(world, "regions", &["gateways"]).await?;
     for region in ["east", "west"] {
         site.linked(region).await;
+        is_encrypted(&site.objects(CLUSTER), region).await?;
     }
     site.crosses_regions().await?;
 
@@ -144,7 +149,7 @@ pub async fn gateway(world: &mut World) -> anyhow::Result<Outcome> {
     site.crosses_regions().await?;
     site.remove().await?;
     Ok(Outcome::Passed(
-        "a User of east connects to west, and messages cross the gateway in plaintext and after a rolling change to mutual TLS"
+        "a User of east connects to west, and messages cross the gateway with the default TLS and after a change to the user's certificate"
             .to_owned(),
     ))
 }
@@ -173,9 +178,21 @@ impl Site<'_> {
         clusters.says(SOON, cluster, LINKS, "Connected").await;
     }
 
+    /// The Secret of a User of east has neither the URL nor the CA of west.
+    async fn connect_to_west(&self, user: &str) -> anyhow::Result<async_nats::Client> {
+        let client = &self.world.client;
+        let secret = "west-managed-client-ca";
+        let authority = publishing::entry(client, self.namespace, secret, AUTHORITY).await?;
+        let host = format!("west.{}.svc", self.namespace);
+        let west = Endpoint::new(client, &host, Some(authority.as_str())).await?;
+        let connecting =
+            async || publishing::connect_with(client, self.namespace, user, |_| west.clone()).await;
+        Ok(wait(SOON, &format!("{user} connects to west"), connecting).await)
+    }
+
     async fn crosses_regions(&self) -> anyhow::Result<()> {
-        let east = self.connect("east", "traveller").await;
-        let west = self.connect("west", "traveller").await;
+        let east = self.connect("traveller").await;
+        let west = self.connect_to_west("traveller").await?;
         for (from, to) in [(&east, &west), (&west, &east)] {
             let subject = to.new_inbox();
             let mut subscriber = to.subscribe(subject.clone()).await?;

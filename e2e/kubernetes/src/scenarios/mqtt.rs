@@ -1,5 +1,6 @@
 //! The MQTT example, used as docs/develop/mqtt.md describes.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail, ensure};
@@ -20,11 +21,13 @@ use crate::world::{World, identities};
 
 const NAMESPACE: &str = "devices";
 const HOST: &str = "fleet-mqtt.devices.svc";
-const PORT: u16 = 8883;
+pub const PORT: u16 = 8883;
 
 /// What a device is given: the entries of its User's Secret.
-struct Device {
-    connect: Connect,
+pub struct Device {
+    pub connect: Connect,
+    pub address: IpAddr,
+    host: String,
     tls: TlsConnector,
 }
 
@@ -53,14 +56,14 @@ pub async fn session(world: &mut World) -> anyhow::Result<Outcome> {
     );
 
     let device = wait(SOON, "the Secret is complete", async || {
-        Device::read(world).await
+        Device::read(world, NAMESPACE, "fleet", "sensor-1").await
     })
     .await;
-    let (mut client, _) = device.open(world).await;
+    let (mut client, _) = device.open().await;
     ensure!(client.subscribe("commands/1/#", 1).await == 1);
     client.disconnect().await;
 
-    let control = site.connect("fleet", "control-room").await;
+    let control = site.connect("control-room").await;
     command(&control, "before").await;
     let state = jetstream::new(control.clone())
         .get_stream("$MQTT_state")
@@ -83,7 +86,7 @@ pub async fn session(world: &mut World) -> anyhow::Result<Outcome> {
     .await;
     site.objects(CLUSTER).ready(LATER, "fleet").await;
 
-    let (mut client, is_present) = device.open(world).await;
+    let (mut client, is_present) = device.open().await;
     ensure!(is_present, "the session is lost");
     ensure!(client.receive().await.text() == "before");
     // A command that was retried may have been stored twice.
@@ -104,10 +107,7 @@ pub async fn session(world: &mut World) -> anyhow::Result<Outcome> {
     site.objects(USER).delete("sensor-1").await?;
     client.rest().await;
     site.objects(USER).gone("sensor-1").await;
-    ensure!(
-        device.try_open(world).await.is_err(),
-        "a revoked password works"
-    );
+    ensure!(device.try_open().await.is_err(), "a revoked password works");
     let streams = site.objects(STREAM);
     let delete = json!({"spec": {"deletionPolicy": "Delete"}});
     streams.patch("readings", delete).await?;
@@ -144,13 +144,18 @@ async fn command(client: &async_nats::Client, text: &'static str) {
 }
 
 impl Device {
-    async fn read(world: &World) -> anyhow::Result<Device> {
-        let entries = publishing::entries(&world.client, NAMESPACE, "sensor-1").await?;
-        let text = |key: &str| {
-            let bytes = entries.get(key).with_context(|| format!("no {key}"))?;
-            anyhow::Ok(std::str::from_utf8(&bytes.0)?)
-        };
-        ensure!(text("mqtt-url")? == format!("mqtts://{HOST}:{PORT}"));
+    pub async fn read(
+        world: &World,
+        namespace: &str,
+        cluster: &str,
+        user: &str,
+    ) -> anyhow::Result<Device> {
+        let entries = publishing::entries(&world.client, namespace, user).await?;
+        let text = |key: &str| publishing::text(&entries, key);
+        let service = format!("{cluster}-mqtt");
+        let address = publishing::address(&world.client, namespace, &service).await?;
+        let host = format!("{service}.{namespace}.svc");
+        ensure!(text("mqtt-url")? == format!("mqtts://{host}:{PORT}"));
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(
             text("mqtt-ca.crt")?.as_bytes(),
@@ -161,27 +166,25 @@ impl Device {
         let tls = tls
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots);
-        let connect = Connect::new(Version::V5, "sensor-1").persistent();
+        let connect = Connect::new(Version::V5, user).persistent();
         Ok(Device {
             connect: connect.login(text("username")?, text("password")?),
+            address,
+            host,
             tls: Arc::new(tls.with_no_client_auth()).into(),
         })
     }
 
     /// The connection, and whether its session was there.
-    async fn open(&self, world: &World) -> (Client, bool) {
-        wait(SOON, "the device connects", async || {
-            self.try_open(world).await
-        })
-        .await
+    pub async fn open(&self) -> (Client, bool) {
+        wait(SOON, "the device connects", async || self.try_open().await).await
     }
 
-    async fn try_open(&self, world: &World) -> anyhow::Result<(Client, bool)> {
-        let address = publishing::address(&world.client, NAMESPACE, "fleet-mqtt").await?;
-        let socket = TcpStream::connect((address, PORT)).await?;
+    async fn try_open(&self) -> anyhow::Result<(Client, bool)> {
+        let socket = TcpStream::connect((self.address, PORT)).await?;
         let link = self
             .tls
-            .connect(ServerName::try_from(HOST)?, socket)
+            .connect(ServerName::try_from(self.host.clone())?, socket)
             .await?;
         let mut client = Client::over(link, self.connect.version);
         client.send(self.connect.encode()).await;

@@ -88,8 +88,7 @@ impl<'a> Space<'a> {
         self.objects(USER)
             .create("clerk", json!({ "accountRef": shop }))
             .await?;
-        let connecting =
-            async || publishing::connect(&self.world.client, self.name, BROKERS, "clerk").await;
+        let connecting = async || publishing::connect(&self.world.client, self.name, "clerk").await;
         let context = jetstream::new(wait(SOON, "clerk connects", connecting).await);
         for name in (0..streams).map(|number| format!("s{number}")) {
             let spec = json!({"accountRef": shop, "replicas": replicas, "storage": "File"});

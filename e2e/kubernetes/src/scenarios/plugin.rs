@@ -8,9 +8,9 @@ use async_nats::jetstream::stream::Config;
 use serde_json::json;
 
 use super::Outcome;
+use crate::cli;
 use crate::objects::{SOON, STREAM, wait};
 use crate::programs::kubectl;
-use crate::publishing;
 use crate::world::{BROKERS, NAMESPACE, World};
 
 /// A stream that somebody made before there were resources.
@@ -122,14 +122,7 @@ async fn plugin(command: &str) -> anyhow::Result<String> {
 
 /// The resource that `kubectl weir export` has for the stream.
 async fn exported(world: &World) -> anyhow::Result<String> {
-    let mut credentials = tempfile::NamedTempFile::new()?;
-    let text = publishing::credentials(&world.client, NAMESPACE, "clerk").await?;
-    credentials.write_all(text.as_bytes())?;
-    let address = publishing::address(&world.client, NAMESPACE, BROKERS).await?;
-    let server = format!("nats://{address}:4222");
-    let path = credentials.path().display().to_string();
-    let arguments = ["--server", &server, "--creds", &path, "--account", "shop"];
-    let all = kubectl(&[&["weir", "export"], &arguments[..]].concat()).await?;
+    let all = cli::run_as(world, NAMESPACE, "clerk", &["export", "--account", "shop"]).await?;
     let name = format!("name: {FOUND}");
     let mut resources = all.split("---\n");
     let resource = resources.find(|text| text.lines().any(|line| line.trim() == name));

@@ -30,7 +30,7 @@ pub async fn reverted(world: &mut World) -> anyhow::Result<Outcome> {
     place.apply("orders.yaml", &[]).await?;
     place.all_ready().await;
     let credentials = place.credentials("clerk").await?;
-    let context = jetstream::new(place.session(BROKERS, &credentials).await?.client);
+    let context = jetstream::new(place.session("clerk", &credentials).await?.client);
     let ledger = e2e::Ledger::default();
     ledger
         .publish_all(&context, "orders.placed", MESSAGES)
@@ -46,7 +46,7 @@ pub async fn reverted(world: &mut World) -> anyhow::Result<Outcome> {
 
     place.apply("cluster.yaml", &[]).await?;
     clusters.ready(LATER, BROKERS).await;
-    let context = jetstream::new(place.session(BROKERS, &credentials).await?.client);
+    let context = jetstream::new(place.session("clerk", &credentials).await?.client);
     ledger.check(&e2e::read_stream(&context, STREAM_NAME).await);
 
     let (_, approval) = said.split_once("run: ").context("no approval")?;

@@ -213,7 +213,7 @@ impl Site<'_> {
 
     /// Through the Service.
     async fn connect(&self) -> anyhow::Result<async_nats::Client> {
-        publishing::connect(&self.world.client, self.namespace, BROKERS, "clerk").await
+        publishing::connect(&self.world.client, self.namespace, "clerk").await
     }
 
     /// Fills the examples. Returns the broker that is to survive, and the others, one of which has the stream `SINGLE`.

@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 
 use super::Outcome;
+use super::default_tls::awaits_approval;
 use super::install::{STREAM_NAME, SUBJECT, helm_install, helm_install_chart};
 use super::routes::{CONDITION, open_brokers};
 use crate::objects::{CLUSTER, LATER, Objects, SOON, STREAM, USER, wait};
@@ -50,6 +51,7 @@ pub async fn upgraded(world: &mut World) -> anyhow::Result<Outcome> {
     following.runs(&world.image, 1).await?;
     following.says(CONDITION, "MutualTLS").await;
     pinned.is_enforced().await?;
+    awaits_approval(world, PINNED, CLIENT).await?;
     stores(&crds, &["v1"]).await;
 
     helm(&["rollback", RELEASE, "--namespace", SYSTEM, "--wait"]).await?;
@@ -74,6 +76,9 @@ pub async fn upgraded(world: &mut World) -> anyhow::Result<Outcome> {
     following.is_enforced().await?;
     pinned.is_enforced().await?;
     stores(&crds, &["v1"]).await;
+    for namespace in [FOLLOWING, PINNED] {
+        awaits_approval(world, namespace, CLIENT).await?;
+    }
     let after = identities(&pinned.brokers().await?);
     ensure!(after == pinned_pods, "{pinned_pods:?} became {after:?}");
     let (following, pinned) = tokio::try_join!(following.settle(), pinned.settle())?;
@@ -90,8 +95,8 @@ pub async fn upgraded(world: &mut World) -> anyhow::Result<Outcome> {
     ])
     .await?;
     Ok(Outcome::Passed(format!(
-        "after an upgrade, a rollback from half-way and another upgrade, resources are stored as v1 and old credentials work; \
-         with the new image {following}; pinned to the released image, without a restart, {pinned}"
+        "after an upgrade, a rollback from half-way and another upgrade, resources are stored as v1, old credentials work, and TLS \
+         waits for approval; with the new image {following}; pinned to the released image, without a restart, {pinned}"
     )))
 }
 
@@ -120,7 +125,7 @@ impl<'a> Site<'a> {
         for (kind, name) in [(CLUSTER, BROKERS), (USER, CLIENT), (STREAM, "orders")] {
             objects(kind).ready(LATER, name).await;
         }
-        let connect = async || publishing::connect(&world.client, namespace, BROKERS, CLIENT).await;
+        let connect = async || publishing::connect(&world.client, namespace, CLIENT).await;
         let client = wait(SOON, "the client connects", connect).await;
         Ok(Site {
             world,

@@ -66,7 +66,7 @@ pub async fn wait_for_the_witness(world: &mut World) -> anyhow::Result<Outcome> 
     let status = clusters.get(BROKERS).await?["status"].take();
     ensure!(status["recovery"].is_null(), "{status}");
     let credentials = place.credentials("clerk").await?;
-    let context = jetstream::new(place.session(BROKERS, &credentials).await?.client);
+    let context = jetstream::new(place.session("clerk", &credentials).await?.client);
     ledger.publish_all(&context, "orders.placed", 1).await;
     let read = e2e::read_stream(&context, STREAM_NAME).await;
     ledger.check(&read);
@@ -93,7 +93,7 @@ async fn start(place: &Place<'_>) -> anyhow::Result<Publishing> {
     place.objects(CLUSTER).ready(LATER, BROKERS).await;
     place.all_ready().await;
     let credentials = place.credentials("clerk").await?;
-    let client = place.session(BROKERS, &credentials).await?.client;
+    let client = place.session("clerk", &credentials).await?.client;
     Publishing::start(client, STREAM_NAME, "orders.placed").await
 }
 

@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::Outcome;
 use super::install::helm_install;
+use crate::endpoint::Endpoint;
 use crate::objects::{ACCOUNT, CLUSTER, LATER, SOON, USER, wait};
 use crate::publishing;
 use crate::tenant::{Session, Tenant};
@@ -124,9 +125,9 @@ pub async fn brokers_down(world: &mut World) -> anyhow::Result<Outcome> {
         .create(NAME, json!({"accountRef": {"name": NAME}}))
         .await?;
     users.ready(SOON, NAME).await;
-    let address = publishing::address(&world.client, tenant.namespace, NAME).await?;
+    let endpoint = Endpoint::of_user(&world.client, tenant.namespace, NAME).await?;
     let credentials = publishing::credentials(&world.client, tenant.namespace, NAME).await?;
-    let open = async || Session::open(format!("nats://{address}:4222"), credentials.clone()).await;
+    let open = async || Session::open(endpoint.clone(), credentials.clone()).await;
     let old = wait(SOON, "the User connects", open).await;
     clusters
         .patch(NAME, json!({"spec": {"hibernated": true}}))

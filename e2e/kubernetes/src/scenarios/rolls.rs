@@ -8,9 +8,10 @@ use serde_json::{Value, json};
 
 use super::switches::reconciliations;
 use super::{Outcome, placement};
+use crate::endpoint::Endpoint;
 use crate::objects::{CLUSTER, LATER, SOON, wait};
 use crate::programs::kubectl;
-use crate::publishing::{self, Pause, Speaks};
+use crate::publishing::{self, Pause};
 use crate::world::{BROKERS, NAMESPACE, SYSTEM, World, is_ready, name_of};
 
 /// Times that the operator looks at a Cluster that is stuck: each time it could do the wrong thing.
@@ -43,8 +44,7 @@ pub async fn image(world: &mut World) -> anyhow::Result<Outcome> {
         );
     }
     let connecting = async || {
-        let speaks = Speaks::WebSocket;
-        publishing::connect_with(speaks, &world.client, NAMESPACE, BROKERS, "clerk").await
+        publishing::connect_with(&world.client, NAMESPACE, "clerk", Endpoint::websocket).await
     };
     let client = wait(SOON, "WebSocket clients are let in", connecting).await;
     client.flush().await?;

@@ -173,8 +173,7 @@ impl Scale<'_> {
     async fn use_every_stream(&self) -> anyhow::Result<()> {
         for account in 0..ACCOUNTS {
             let client =
-                publishing::connect(&self.0.client, NAMESPACE, "near", &format!("user{account}"))
-                    .await?;
+                publishing::connect(&self.0.client, NAMESPACE, &format!("user{account}")).await?;
             for number in (account..STREAMS).step_by(ACCOUNTS) {
                 client.request(format!("s{number}"), "x".into()).await?;
             }

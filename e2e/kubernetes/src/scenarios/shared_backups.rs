@@ -42,7 +42,7 @@ pub async fn with_tenant(world: &mut World) -> anyhow::Result<Outcome> {
     tenant.objects(USER).ready(SOON, "app").await;
     let credentials = tenant.credentials("app").await?;
     // It takes the only connection that the Account allows.
-    let session = host.session("main", &credentials).await?;
+    let session = tenant.session("app", &credentials).await?;
     publish(&session, 10).await?;
 
     let status = back_up(&host, "own", json!({"includeTenants": false})).await?;
@@ -74,7 +74,7 @@ pub async fn with_tenant(world: &mut World) -> anyhow::Result<Outcome> {
     restore(&host, &tenant, &status["backupId"]).await?;
     tenant.objects(STREAM).touch("s").await?;
     tenant.objects(STREAM).ready(LATER, "s").await;
-    let session = host.session("main", &credentials).await?;
+    let session = tenant.session("app", &credentials).await?;
     let read = e2e::read_stream(&jetstream::new(session.client), "S").await;
     ensure!(
         read.messages.len() == 10,

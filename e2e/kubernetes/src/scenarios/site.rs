@@ -10,7 +10,7 @@ use crate::publishing;
 use crate::world::World;
 
 pub struct Site<'a> {
-    world: &'a World,
+    pub world: &'a World,
     pub namespace: &'static str,
 }
 
@@ -64,10 +64,10 @@ impl<'a> Site<'a> {
         clusters.patch(cluster, json!({ "spec": spec })).await
     }
 
-    pub async fn connect(&self, cluster: &str, user: &str) -> async_nats::Client {
+    pub async fn connect(&self, user: &str) -> async_nats::Client {
         let client = &self.world.client;
-        let connecting = async || publishing::connect(client, self.namespace, cluster, user).await;
-        wait(SOON, &format!("{user} connects to {cluster}"), connecting).await
+        let connecting = async || publishing::connect(client, self.namespace, user).await;
+        wait(SOON, &format!("{user} connects"), connecting).await
     }
 
     /// Creates a TLS Secret for these hosts, signed by a new CA.

@@ -14,12 +14,12 @@ use serde_json::json;
 
 use super::Outcome;
 use super::install::helm_install;
-use crate::lab::{self, Lab};
+use crate::endpoint::Endpoint;
 use crate::objects::{ACCOUNT, BACKUP, CLUSTER, LATER, Objects, SOON, USER, wait};
 use crate::place::Place;
 use crate::programs::kubectl;
 use crate::prometheus::{Prometheus, Target};
-use crate::publishing::{self, Speaks};
+use crate::publishing;
 use crate::world::{World, identities, is_ready};
 
 const NAMESPACE: &str = "secure";
@@ -52,9 +52,10 @@ pub async fn renewed(world: &mut World) -> anyhow::Result<Outcome> {
     let prometheus = Prometheus::start(&rules, &targets).await?;
     prometheus.fires("WeirCertificateExpiry", SOON).await;
     let warning = says("CertificateExpiring", "CertificateExpiring").await;
-    // Clients of the tests have no DNS of the cluster, and the certificate only has names.
-    let connect =
-        async || publishing::connect(&world.client, NAMESPACE, CLUSTER_NAME, "keeper").await;
+    // The client asks for the Service's address, which only the renewed certificates have.
+    let connect = async || {
+        publishing::connect_with(&world.client, NAMESPACE, "keeper", Endpoint::by_address).await
+    };
     ensure!(
         connect().await.is_err(),
         "a certificate of other names was accepted"
@@ -78,8 +79,8 @@ pub async fn renewed(world: &mut World) -> anyhow::Result<Outcome> {
     client.flush().await?;
     // Another broker may answer, and they take the certificate one after the other.
     let browse = async || {
-        let speaks = Speaks::WebSocket;
-        publishing::connect_with(speaks, &world.client, NAMESPACE, CLUSTER_NAME, "keeper").await
+        let adapt = |endpoint: Endpoint| endpoint.by_address().websocket();
+        publishing::connect_with(&world.client, NAMESPACE, "keeper", adapt).await
     };
     let browser = wait(SOON, "browsers are shown the new certificate", browse).await;
     browser.flush().await?;
@@ -202,18 +203,9 @@ impl Authority {
     /// For servers that are reached by their names, and by an address if one is given. For routes
     /// it is a client's too.
     fn certificate(&self, address: Option<IpAddr>, days: i64) -> anyhow::Result<Entries> {
-        self.certificate_of((NAMESPACE, CLUSTER_NAME), address, days)
-    }
-
-    fn certificate_of(
-        &self,
-        (namespace, cluster): (&str, &str),
-        address: Option<IpAddr>,
-        days: i64,
-    ) -> anyhow::Result<Entries> {
         let mut names = vec![
-            format!("{cluster}.{namespace}.svc"),
-            format!("*.{cluster}-servers.{namespace}.svc"),
+            format!("{CLUSTER_NAME}.{NAMESPACE}.svc"),
+            format!("*.{CLUSTER_NAME}-servers.{NAMESPACE}.svc"),
         ];
         names.extend(address.map(|address| address.to_string()));
         let mut params = CertificateParams::new(names)?;
@@ -232,30 +224,8 @@ impl Authority {
     }
 }
 
-/// Makes the lab's broker require TLS of its clients.
-pub async fn encrypt(world: &World, lab: &Lab<'_>) -> anyhow::Result<()> {
-    let (namespace, cluster) = (lab::NAMESPACE, lab::CLUSTER_NAME);
-    let address = publishing::address(&world.client, namespace, cluster).await?;
-    let authority = Authority::new()?;
-    let entries = authority.certificate_of((namespace, cluster), Some(address), 90)?;
-    hold_in(world, namespace, &authority, entries).await?;
-    let listeners = json!({"client": {"tls": {"secretName": CERTIFICATES}}});
-    lab.change(json!({ "listeners": listeners })).await?;
-    lab.ready().await;
-    Ok(())
-}
-
 /// Puts certificates into the Secret.
 async fn hold(world: &World, authority: &Authority, entries: Entries) -> anyhow::Result<()> {
-    hold_in(world, NAMESPACE, authority, entries).await
-}
-
-async fn hold_in(
-    world: &World,
-    namespace: &str,
-    authority: &Authority,
-    entries: Entries,
-) -> anyhow::Result<()> {
     let authority = ("ca.crt", authority.text.clone());
     let data: BTreeMap<_, _> = entries
         .into_iter()
@@ -268,7 +238,7 @@ async fn hold_in(
         "metadata": {"name": CERTIFICATES},
         "data": data,
     });
-    let secrets: Api<Secret> = Api::namespaced(world.client.clone(), namespace);
+    let secrets: Api<Secret> = Api::namespaced(world.client.clone(), NAMESPACE);
     let params = PatchParams::apply("kubernetes-e2e").force();
     secrets
         .patch(CERTIFICATES, &params, &Patch::Apply(&secret))

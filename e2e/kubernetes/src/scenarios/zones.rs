@@ -143,8 +143,7 @@ async fn start(space: &Space<'_>, brokers: usize) -> anyhow::Result<Publishing> 
     space.fill(0, 3).await?;
     create_stream(space, LOADED).await?;
     clusters.says(SOON, BROKERS, "ZoneTolerant", "Spread").await;
-    let connect =
-        async || publishing::connect(&space.world.client, space.name, BROKERS, "clerk").await;
+    let connect = async || publishing::connect(&space.world.client, space.name, "clerk").await;
     Publishing::start(wait(SOON, "clerk connects", connect).await, LOADED, LOADED).await
 }
 
