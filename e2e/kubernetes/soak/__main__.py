@@ -22,6 +22,7 @@ from soak.disruptions import Disruptions
 from soak.installation import Installation, Release
 from soak.kube import Kube
 from soak.load import Load
+from soak.names import resolving
 from soak.observer import TOLERANCES, Observer
 from soak.plots import plot
 from soak.prometheus import Prometheus
@@ -42,8 +43,12 @@ class Soak:
         self.start = self.end = time.time()
 
     def run(self, release: Release, directory: Path) -> bool:
-        steps: dict[str, Callable[[], str]] = {
-            "The previous release is upgraded under load": partial(self.disruptions.upgrade, release),
+        steps: dict[str, Callable[[], str]] = {}
+        if self.options.fresh:
+            steps["A new installation archives and backs up under load"] = self.disruptions.begin
+        else:
+            steps["The previous release is upgraded under load"] = partial(self.disruptions.upgrade, release)
+        steps |= {
             "The brokers reach their memory limit": self.disruptions.fill_memory,
             "All workloads continue through every disruption": partial(self.disruptions.repeat, self.start, 60 * self.options.minutes),
             "No acknowledged write is lost or reordered": self._finish_load,
@@ -139,8 +144,9 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--minutes", type=int, default=FULL_MINUTES, help="of load, at least (default: %(default)s)")
     parser.add_argument("--rate", type=int, default=20, choices=RATES, metavar="N", help="writes a second (default: %(default)s)")
     parser.add_argument("--seed", type=int, default=os.environ.get("WEIR_SEED") or 1, help="orders the disruptions and picks their nodes")
-    for name in ("--image", "--released-image"):
-        parser.add_argument(name, required=True)
+    parser.add_argument("--fresh", action="store_true", help="install this release, instead of upgrading the previous one")
+    parser.add_argument("--image", required=True)
+    parser.add_argument("--released-image", required=True, help="ignored with --fresh")
     for name in ("--kubeconfig", "--chart", "--released-chart", "--evidence"):
         parser.add_argument(name, required=True, type=lambda path: Path(path).resolve())
     return parser.parse_args()
@@ -167,13 +173,16 @@ def main() -> bool:
         storage.start()
         storage.create_buckets()
         stack.callback(save_state, kube, directory / "final.yaml")
-        installation = Installation(kube, scratch, storage.secret)
-        installation.install(Release(options.released_image, options.released_chart), options.rate * RETENTION_SECONDS)
+        installation = Installation(kube, scratch, storage.secret, options.rate * RETENTION_SECONDS)
+        release = Release(options.image, options.chart)
+        previous = Release(options.released_image, options.released_chart)
+        installation.install(release if options.fresh else previous, is_previous=not options.fresh)
+        stack.enter_context(resolving(installation.addresses))
         prometheus = stack.enter_context(Prometheus(directory / "prometheus", options.chart / "files/alerts.yaml"))
         prometheus.start()
         load = stack.enter_context(Load(installation.login, options.rate))
         soak = Soak(options, installation, load, Observer(kube, prometheus, storage, directory / "logs"))
-        return soak.run(Release(options.image, options.chart), directory)
+        return soak.run(release, directory)
 
 
 if __name__ == "__main__":

@@ -32,7 +32,7 @@ log = logging.getLogger(__name__)
 class Login:
     host: str
     port: int
-    tls: ssl.SSLContext | None
+    tls: ssl.SSLContext
     # Keyword arguments of nats.connect, or of Paho's username_pw_set.
     credentials: dict[str, Any]
 
@@ -73,7 +73,7 @@ async def connect(login: Login, name: str) -> AsyncIterator[Client]:
     client = Client()
     try:
         await client.connect(
-            f"nats://{login.host}:{login.port}",
+            f"tls://{login.host}:{login.port}",
             name=name,
             tls=login.tls,
             max_reconnect_attempts=-1,
@@ -148,8 +148,7 @@ class Device:
         client.on_subscribe = lambda _client, _data, _id, reasons, _: forward(self._acks.put_nowait, reasons[0])
         client.username_pw_set(**login.credentials)
         client.reconnect_delay_set(1, 2)
-        if login.tls:
-            client.tls_set_context(login.tls)
+        client.tls_set_context(login.tls)
 
     @asynccontextmanager
     async def connect(self) -> AsyncIterator[Device]:

@@ -11,7 +11,8 @@ from typing import Any
 
 from soak.checks import Disruption, Effect
 from soak.clients import REQUEST_SECONDS
-from soak.installation import Installation, Release, manifest
+from soak.documents import manifest
+from soak.installation import Installation, Release
 from soak.kube import SCRIPTS, TIMEOUT_SECONDS, run, wait
 from soak.load import Load
 from soak.prometheus import Prometheus
@@ -94,12 +95,24 @@ class Disruptions:
         versions = {labels["version"] for labels, _ in self._on_all_brokers("weir_build_info")}
         return f"{' and '.join(versions)} at feature level {level:.0f}"
 
-    def upgrade(self, release: Release) -> str:
-        # The new release has to continue the old one's archive and series of backups.
+    def _archive_and_back_up(self) -> None:
         self.load.wait_for_progress()
         self._on_all_brokers("weir_archive_segments > 0")
         self.kube.apply(manifest("backups"))
         wait("a backup exists", lambda: self.kube.get("wsbak/regular")["status"].get("lastBackupId"))
+
+    def _verify_backups(self) -> None:
+        self.kube.patch("wsbak/regular", verifyRestoreEvery="10m")
+
+    def begin(self) -> str:
+        """Takes the place of the upgrade in a fresh installation."""
+        self._archive_and_back_up()
+        self._verify_backups()
+        return f"brokers run {self._version()}"
+
+    def upgrade(self, release: Release) -> str:
+        # The new release has to continue the old one's archive and series of backups.
+        self._archive_and_back_up()
         before, containers = self._version(), self._containers()
         with self._disruption("upgrade", *RECONNECTION):
             started = time.time()
@@ -107,8 +120,9 @@ class Disruptions:
             self._wait_for_replacement(containers)
             self._on_all_brokers(f"timestamp(weir_server_uptime_seconds) - weir_server_uptime_seconds > {started}")
             after = self._version()
+            self.installation.adopt_defaults()
         # Not earlier, because 0.3.0 fails the verification of a backup whose ephemeral consumers have expired.
-        self.kube.patch("wsbak/regular", verifyRestoreEvery="10m")
+        self._verify_backups()
         images = {pod["spec"]["containers"][0]["image"] for pod in self.kube.brokers()}
         assert images == {release.image}, f"the brokers run {images}"
         return f"brokers went from {before} to {after}"
@@ -179,7 +193,7 @@ class Disruptions:
 
     def renew_certificates(self) -> None:
         with self._disruption("renew certificates"), self._new_certificates("client", "mqtt", "leafnode"):
-            self.installation.issue_certificate()
+            self.installation.renew_certificate()
 
     def rotate_route_ca(self) -> None:
         with self._disruption("rotate the route CA", *RECONNECTION), self._new_certificates("cluster"):

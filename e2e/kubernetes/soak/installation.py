@@ -1,4 +1,4 @@
-"""The chart, the Cluster and its tenants, with the keys and certificates that an administrator keeps outside Kubernetes."""
+"""The chart, the Cluster and its tenants, with the keys that an administrator keeps outside Kubernetes."""
 
 import json
 import secrets
@@ -6,16 +6,16 @@ import ssl
 import time
 from dataclasses import dataclass
 from pathlib import Path
-from string import Template
+from urllib.parse import urlsplit
 
 from soak.clients import Login
-from soak.kube import PLATFORM, Kube, assert_condition, run, wait
-from soak.storage import ENDPOINT
+from soak.documents import for_previous_release, manifest, with_memory_limit
+from soak.kube import PLATFORM, Kube, assert_condition, wait
 
 TENANTS = ("shop", "plant", "cache")
 KINDS = "wcl,wacc,wusr,wstr,wcon,wkv,wobj"
 TOKEN_RENEWAL_SECONDS = 600
-NEW_CERTIFICATE = ("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "90")
+USERS = ("shop/app", "shop/till", "shop/visitor", "plant/app", "plant/device", "cache/app")
 
 
 @dataclass(frozen=True)
@@ -24,42 +24,46 @@ class Release:
     chart: Path
 
 
-def manifest(file: str, **values: object) -> str:
-    # Subjects such as $JS.> are no placeholders.
-    return Template((Path(__file__).parent / f"manifests/{file}.yaml").read_text()).safe_substitute(values, s3=ENDPOINT)
+def _login(url: str, authority: str, credentials: dict[str, str]) -> Login:
+    parts = urlsplit(url)
+    assert parts.scheme in ("tls", "mqtts") and parts.hostname and parts.port, f"a Secret has the URL {url}"
+    return Login(parts.hostname, parts.port, ssl.create_default_context(cadata=authority), credentials)
 
 
 class Installation:
-    def __init__(self, kube: Kube, directory: Path, s3_secret: dict[str, str]) -> None:
+    def __init__(self, kube: Kube, directory: Path, s3_secret: dict[str, str], retained: int) -> None:
         self.kube, self.directory = kube, directory
+        self._cluster = manifest("cluster", bootstrap="null", memory="256Mi", archive="main")
+        self._tenants = [manifest(file, retained=retained) for file in (*TENANTS, "edge")]
         self._secrets = {"s3": s3_secret, "passphrase": {"passphrase": secrets.token_hex()}}
-        self._addresses: dict[str, str] = {}
+        # The address of each Service, by its DNS name.
+        self.addresses: dict[str, str] = {}
         self._users: dict[str, dict[str, str]] = {}
         self._token, self._token_time = "", 0.0
-        authority = ["-subj", "/CN=authority", "-addext", "keyUsage=keyCertSign"]
-        run(*NEW_CERTIFICATE, *authority, "-keyout", directory / "ca.key", "-out", directory / "ca.crt")
-        self._tls = ssl.create_default_context(cafile=directory / "ca.crt")
-        # This machine does not use the cluster's DNS.
-        self._tls.check_hostname = False
 
-    def install(self, release: Release, retained: int) -> None:
+    def install(self, release: Release, is_previous: bool) -> None:
         self._replicate_dns()
         self.install_chart(release)
         for tenant in TENANTS:
             self.kube.kubectl(f"create namespace {tenant}")
         self.create_namespace()
         self.kube.write_secret("encryption", {"key": secrets.token_hex()})
-        self.kube.apply(manifest("cluster", bootstrap="null", memory="256Mi", archive="main"))
-        self.wait_until_ready()
-        for file in (*TENANTS, "edge"):
-            self.kube.apply(manifest(file, retained=retained))
-        self.wait_until_ready()
+        for stage in ([self._cluster], self._tenants):
+            for text in stage:
+                self.kube.apply(for_previous_release(text) if is_previous else text)
+            self.wait_until_ready()
         self.find_services()
-        # Read once: these credentials must outlast the upgrade and the restore.
-        for user in ("shop/app", "shop/till", "plant/app", "plant/device", "cache/app"):
+        # Read once: these credentials and CAs must outlast the upgrade and the restore.
+        for user in USERS:
             namespace, name = user.split("/")
             self._users[user] = self.kube.read_secret(name, namespace)
-            self._creds_file(user).write_text(self._users[user]["user.creds"])
+            if credentials := self._users[user].get("user.creds"):
+                self._creds_file(user).write_text(credentials)
+
+    def adopt_defaults(self) -> None:
+        """Removes what the manifests had to spell out for the previous release."""
+        for text in (with_memory_limit(self._cluster), *self._tenants):
+            self.kube.apply(text)
 
     def _replicate_dns(self) -> None:
         """As in production, DNS must survive the loss of a node."""
@@ -74,22 +78,14 @@ class Installation:
         self.kube.helm("upgrade", "--install", "weir", release.chart, "--create-namespace", "--wait", "--set-string", values)
 
     def create_namespace(self) -> None:
-        metadata = {"name": PLATFORM, "labels": {"weir.dev/protected": "true"}}
-        self.kube.apply(json.dumps({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}))
+        self.kube.kubectl(f"create namespace {PLATFORM}")
         for name, data in self._secrets.items():
             self.kube.write_secret(name, data)
-        self.issue_certificate()
 
-    def issue_certificate(self) -> None:
-        services = [f"{name}.{PLATFORM}" for name in ("main", "*.main-servers", "main-mqtt", "main-leafnode")]
-        names = ",".join(f"DNS:{name}.svc" for name in [*services, "edge.shop", "*.edge-servers.shop"])
-        files = {"-CA": "ca.crt", "-CAkey": "ca.key", "-keyout": "tls.key", "-out": "tls.crt"}
-        subject = ["-subj", "/CN=broker", "-addext", "basicConstraints=critical,CA:FALSE", "-addext", f"subjectAltName={names}"]
-        run(*NEW_CERTIFICATE, *subject, *(f"{option}={self.directory / name}" for option, name in files.items()))
-        for namespace in (PLATFORM, "shop"):
-            self.kube.write_secret(
-                "tls", {name: (self.directory / name).read_text() for name in ("ca.crt", "tls.crt", "tls.key")}, namespace
-            )
+    def renew_certificate(self) -> None:
+        """The operator issues a missing certificate from the same CA, as it does one that is due."""
+        self.kube.kubectl("patch secret/main-managed-client-ca --type merge -p", json.dumps({"data": {"tls.crt": None}}))
+        self.kube.kubectl(f"annotate --overwrite wcl/main weir.dev/e2e-looked-at={time.time_ns()}")
 
     def wait_until_ready(self, kinds: str = KINDS) -> None:
         def is_ready() -> bool:
@@ -104,16 +100,19 @@ class Installation:
         wait("all resources are ready", is_ready)
 
     def find_services(self) -> None:
-        self._addresses = {it["metadata"]["name"]: it["spec"]["clusterIP"] for it in self.kube.get("services --all-namespaces")["items"]}
+        for service in self.kube.get("services --all-namespaces")["items"]:
+            self.addresses["{name}.{namespace}.svc".format(**service["metadata"])] = service["spec"]["clusterIP"]
 
     def _creds_file(self, user: str) -> Path:
         return self.directory / f"{user.replace('/', '-')}.creds"
 
     def login(self, user: str) -> Login:
+        """Everything but a ServiceAccount's token comes from the User's Secret."""
+        secret = self._users[user]
         if user == "plant/device":
-            return Login(self._addresses["main-mqtt"], 8883, self._tls, {key: self._users[user][key] for key in ("username", "password")})
+            return _login(secret["mqtt-url"], secret["mqtt-ca.crt"], {key: secret[key] for key in ("username", "password")})
         credentials = {"token": self._current_token()} if user == "shop/visitor" else {"user_credentials": str(self._creds_file(user))}
-        return Login(self._addresses["edge" if user == "shop/till" else "main"], 4222, self._tls, credentials)
+        return _login(secret["url"], secret["ca.crt"], credentials)
 
     def _current_token(self) -> str:
         if time.time() > self._token_time + TOKEN_RENEWAL_SECONDS:

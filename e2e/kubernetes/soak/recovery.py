@@ -5,7 +5,8 @@ import time
 from datetime import datetime
 from typing import Any
 
-from soak.installation import Installation, manifest
+from soak.documents import manifest
+from soak.installation import Installation
 from soak.kube import PLATFORM, Kube, wait
 
 
@@ -21,10 +22,7 @@ def wait_for_backup(kube: Kube, after: float) -> Any:
 
 def restore(installation: Installation, schedule: Any) -> str:
     kube = installation.kube
-    kube.patch("wcl/main", deletionProtection=False)
-    kube.kubectl(f"label namespace {PLATFORM} weir.dev/protected-")
     kube.kubectl(f"annotate namespace {PLATFORM} weir.dev/approve=delete-messages")
-    wait("the keys are no longer protected", lambda: not kube.kubectl("get secrets -l weir.dev/protected-by -o name"))
     kube.kubectl(f"delete namespace {PLATFORM}")
 
     started = time.monotonic()

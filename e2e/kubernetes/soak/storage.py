@@ -8,10 +8,9 @@ from minio.error import MinioException
 from urllib3.exceptions import HTTPError
 from weirkit import Process, until
 
+from soak.documents import S3_ADDRESS
 from soak.kube import SCRIPTS, TIMEOUT_SECONDS
 
-ADDRESS = "10.240.0.1:8333"
-ENDPOINT = f"http://{ADDRESS}"
 BUCKETS = ("archive", "backups")
 
 
@@ -21,7 +20,7 @@ class Storage(Process):
         data.mkdir()
         super().__init__(log, [SCRIPTS / "seaweedfs", data], {"AWS_ACCESS_KEY_ID": name, "AWS_SECRET_ACCESS_KEY": key})
         self.secret = {"accessKeyId": name, "secretAccessKey": key}
-        self._client = Minio(ADDRESS, access_key=name, secret_key=key, secure=False, region="us-east-1")
+        self._client = Minio(S3_ADDRESS, access_key=name, secret_key=key, secure=False, region="us-east-1")
 
     def create_buckets(self) -> None:
         def create() -> bool:

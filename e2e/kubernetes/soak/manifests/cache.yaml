@@ -24,5 +24,4 @@ spec:
   accountRef: {name: cache}
   name: PAGES
   subjects: ["pages.>"]
-  replicas: 3
   limits: {maxAge: 30d}

@@ -4,19 +4,13 @@ kind: Cluster
 metadata: {name: edge, namespace: shop}
 spec:
   replicas: 1
-  resources:
-    requests: {cpu: 100m, memory: 256Mi}
-    limits: {memory: 256Mi}
-  storage: {className: shared, size: 1Gi}
-  listeners:
-    client: {tls: {secretName: tls}, noAdvertise: true}
+  storage: {size: 1Gi}
   jetstream: {domain: edge, fileStore: 64Mi}
   leafnodeRemotes:
   - name: hub
     accountRef: {name: store}
     urls: ["tls://main-leafnode.messaging.svc:7422"]
     credentialsSecretName: link
-    tls: {secretName: tls}
 ---
 apiVersion: weir.dev/v1
 kind: User
@@ -60,7 +54,6 @@ spec:
   accountRef: {name: shop}
   name: SALES
   sources: [{name: OUTBOX, domain: edge}]
-  replicas: 3
   duplicateWindow: 5m
   limits:
     maxAge: 30d

@@ -35,7 +35,6 @@ spec:
   accountRef: {name: plant}
   name: READINGS
   subjects: ["readings.>"]
-  replicas: 3
   duplicateWindow: 5m
   limits:
     maxAge: 30d
@@ -48,7 +47,6 @@ spec:
   accountRef: {name: plant}
   name: JOBS
   subjects: ["jobs.*"]
-  replicas: 3
   retention: Workqueue
   duplicateWindow: 5m
   discard: {policy: New}
@@ -71,5 +69,4 @@ spec:
   accountRef: {name: plant}
   name: FAILED
   acceptDeadLettersFrom: [JOBS]
-  replicas: 3
   limits: {maxBytes: 32Mi}

@@ -39,7 +39,6 @@ spec:
   accountRef: {name: shop}
   name: ORDERS
   subjects: ["orders.>"]
-  replicas: 3
   duplicateWindow: 5m
   limits:
     maxAge: 30d
@@ -61,7 +60,6 @@ spec:
   accountRef: {name: shop}
   name: FAILED
   acceptDeadLettersFrom: [ORDERS, SALES]
-  replicas: 3
   limits: {maxBytes: 32Mi}
 ---
 apiVersion: weir.dev/v1
@@ -69,7 +67,6 @@ kind: KVBucket
 metadata: {name: stock, namespace: shop}
 spec:
   accountRef: {name: shop}
-  replicas: 3
   history: 5
   maxBytes: 16Mi
 ---
@@ -78,5 +75,4 @@ kind: ObjectStore
 metadata: {name: photos, namespace: shop}
 spec:
   accountRef: {name: shop}
-  replicas: 3
   maxBytes: 32Mi

@@ -4,7 +4,6 @@ kind: Stream
 metadata: {name: "${name}", namespace: shop}
 spec:
   accountRef: {name: shop}
-  replicas: 3
   limits: {maxBytes: 1Mi}
   deletionPolicy: Delete
 ---
