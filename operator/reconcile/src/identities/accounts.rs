@@ -12,11 +12,11 @@ use serde_json::json;
 use super::claims::{differences, hash};
 use super::imports::{Applicant, Decision, decide};
 use super::ledger::Ledger;
-use super::reservation::{self, Reservation};
+use super::reservation::{self, Increase, Reservation};
 use super::signing::Ring;
 use super::{Error, Registry, access, authorization, escrow, quota, retained, signing, usage};
 use crate::bootstrap::{RootsError, load, load_or_make};
-use crate::broker::{Caller, own_user};
+use crate::broker::{Caller, RequestError, own_user};
 use crate::dereference::{AccountPlace, DereferenceError};
 use crate::keys::{Entry, Secret};
 use crate::report::Action;
@@ -86,14 +86,32 @@ async fn try_reconcile(
     registry: Registry<'_>,
     desired: &ValidatedAccount,
 ) -> Result<Reconciled, Error> {
-    let id = &desired.place.id;
     let Some(key) = key_for(registry, desired).await? else {
         let message = "not found on the server, and managementPolicy Observe does not create it";
         let verdict = Verdict::stalled(Reason::NotFound, &message);
         return Ok(Reconciled::not_begun(verdict));
     };
     let public_key = key.public_key();
-    let reservation = reserve(registry, desired, &public_key).await?;
+    let mut reservation = None;
+    if let Some((increase, is_served)) = increase(registry, desired, &public_key).await? {
+        if is_served {
+            // Publish everything but the increase first, so that no withdrawal waits for the reservation.
+            apply(registry, desired, &key, None).await?;
+        }
+        reservation = Some(Reservation::begin(registry, &public_key, increase).await);
+    }
+    apply(registry, desired, &key, reservation.as_ref()).await
+}
+
+/// Builds and publishes the claims. Their storage limits grow only as far as `reservation` covers.
+async fn apply(
+    registry: Registry<'_>,
+    desired: &ValidatedAccount,
+    key: &KeyPair,
+    reservation: Option<&Result<Reservation, RequestError>>,
+) -> Result<Reconciled, Error> {
+    let id = &desired.place.id;
+    let public_key = key.public_key();
     let quota = registry.resources.quota(&id.namespace);
     let _quota_lock = match quota {
         Some(_) => Some(registry.ledgers.lock(&id.namespace).await),
@@ -113,22 +131,21 @@ async fn try_reconcile(
     claims.body.limits.management_user = match served {
         // The spec has no such field, so a different value on the server is not drift.
         Some(served) if !may_change => served.body.limits.management_user.clone(),
-        _ => own_user(&key).public_key(),
+        _ => own_user(key).public_key(),
     };
     let (refusal, unexported) = add_imports(registry, id, &mut claims, imports, served).await?;
-    let over_quota = match &quota {
-        Some(quota) => apply_quota(registry, quota, id, &mut claims).await?,
-        None => None,
-    };
+    let available = quota_left(registry, quota.as_ref(), id, &public_key).await?;
     let limits = &mut claims.body.limits;
-    let unreserved = reservation.as_ref().and_then(|reservation| {
+    let over_quota = available.and_then(|available| apply_quota(limits, available));
+    let mut unreserved = None;
+    if may_change && registry.resources.reserves_storage() {
         let held = earlier.limits(registry, &public_key);
-        reservation.apply(limits, held, open.ledger.overuse)
-    });
+        unreserved = reservation::withhold(reservation, limits, held, open.ledger.overuse);
+    }
     let refusal = refusal.or(unreserved).or(over_quota);
     if let Some(served) = served {
         let change = (&served.body.limits, &claims.body.limits);
-        record_overuse(registry, quota.is_some(), &key, change, &mut open.ledger).await;
+        record_overuse(registry, quota.is_some(), key, change, &mut open.ledger).await;
     }
     for earlier in earlier.kept.iter().chain(served) {
         open.ledger.revocations.absorb(earlier);
@@ -150,7 +167,7 @@ async fn try_reconcile(
     claims.body.signing_keys = ring.claims();
     let mut without_key = None;
     if let Some(settings) = &desired.authorization {
-        let resolved = authorization::resolve(registry, desired, settings, &key).await?;
+        let resolved = authorization::resolve(registry, desired, settings, key).await?;
         claims.body.authorization = resolved.claims;
         without_key = resolved.without_key;
     }
@@ -220,44 +237,57 @@ async fn add_imports(
     Ok((refusal, unexported))
 }
 
-/// Lowers the limits to the remainder of the namespace's quota. Returns a stalled verdict if they did not fit.
-async fn apply_quota(
+/// The most that the namespace's quota leaves for an account, if there is a quota.
+async fn quota_left(
     registry: Registry<'_>,
-    quota: &NamespaceQuota,
+    quota: Option<&NamespaceQuota>,
     id: &ResourceId,
-    claims: &mut AccountClaims,
-) -> Result<Option<Verdict>, Error> {
+    key: &str,
+) -> Result<Option<quota::Amounts>, Error> {
+    let Some(quota) = quota else {
+        return Ok(None);
+    };
     let shares = quota::shares(registry, &id.namespace, quota).await?;
-    let available = quota::available(quota, &shares, &claims.subject);
-    let limits = &mut claims.body.limits;
-    let excess = quota::excess(limits, available);
-    quota::clamp(limits, available);
-    Ok(excess.map(|why| Verdict::stalled(Reason::QuotaExceeded, &why)))
+    Ok(Some(quota::available(quota, &shares, key)))
 }
 
-/// Begins a reservation if the account's storage limits are to grow.
-async fn reserve(
+/// Lowers the limits to the remainder of the namespace's quota. Returns a stalled verdict if they did not fit.
+fn apply_quota(limits: &mut OperatorLimits, available: quota::Amounts) -> Option<Verdict> {
+    let excess = quota::excess(limits, available);
+    quota::clamp(limits, available);
+    excess.map(|why| Verdict::stalled(Reason::QuotaExceeded, &why))
+}
+
+/// The increase that needs a reservation, as far as the namespace's quota allows it, and whether the servers have the account.
+/// This takes no lock, so [`apply`] checks both again.
+async fn increase(
     registry: Registry<'_>,
     desired: &ValidatedAccount,
     key: &str,
-) -> Result<Option<Reservation>, Error> {
+) -> Result<Option<(Increase, bool)>, Error> {
     if !registry.resources.reserves_storage() || !desired.has_jetstream() {
         return Ok(None);
     }
+    let id = &desired.place.id;
     let served = registry.lookup(key).await?;
+    let is_served = served.is_some();
     // The stored copy counts only if the servers have lost the account.
     let kept = match served {
         Some(_) => None,
-        None => kept_claims(registry, &desired.place.id).await?,
+        None => kept_claims(registry, id).await?,
     };
     let earlier = Earlier { kept, served };
-    let grows = reservation::grows(earlier.limits(registry, key), &desired.claims.limits);
-    Ok(
-        match grows && desired.may_change(earlier.served.is_some()) {
-            true => Some(Reservation::begin(registry, key).await),
-            false => None,
-        },
-    )
+    let held = earlier.limits(registry, key);
+    let mut limits = desired.claims.limits.clone();
+    if !desired.may_change(is_served) || !reservation::grows(held, &limits) {
+        return Ok(None);
+    }
+    let quota = registry.resources.quota(&id.namespace);
+    if let Some(available) = quota_left(registry, quota.as_ref(), id, key).await? {
+        quota::clamp(&mut limits, available);
+    }
+    let overuse = registry.read_ledger(key).await?.overuse;
+    Ok(Increase::of(&limits, held, overuse).map(|increase| (increase, is_served)))
 }
 
 /// Records the usage beyond the new limits, if a namespace quota or a reservation depends on it.

@@ -8,6 +8,7 @@ use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
 use super::Registry;
 use super::ledger::Ledger;
+use super::reservation::Survey;
 use crate::bootstrap::RootsError;
 use crate::keys::{Entry, KeyStoreError, Secret};
 
@@ -16,6 +17,8 @@ use crate::keys::{Entry, KeyStoreError, Secret};
 pub struct Ledgers {
     cache: Mutex<BTreeMap<String, Arc<Ledger>>>,
     locks: Mutex<BTreeMap<String, Weak<AsyncMutex<()>>>>,
+    /// The latest survey of reserved storage. Its lock is the right to raise storage limits, and is taken before any other.
+    pub(crate) storage: Arc<AsyncMutex<Survey>>,
 }
 
 /// A locked ledger. Its holder has the exclusive right to change the account's ledger and claims.
@@ -28,7 +31,7 @@ pub(super) struct OpenLedger {
 }
 
 impl Ledgers {
-    /// Locks the cluster's storage, a namespace's quota by its name, or an account by its key. To hold several, lock them in that order.
+    /// Locks a namespace's quota by its name, or an account by its key. To hold both, lock them in that order.
     pub(super) async fn lock(&self, name: &str) -> OwnedMutexGuard<()> {
         let lock = {
             let mut locks = self.locks.lock();

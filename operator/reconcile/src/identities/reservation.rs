@@ -3,6 +3,9 @@
 //! Nothing here lowers a limit, so a cluster that is overcommitted keeps serving its accounts.
 //! Capacity and limits are read from the brokers, so expanded volumes and accounts without a resource count as they are.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use api::{Quantity, Reason};
 use identity::jwt::OperatorLimits;
 use serde_json::Value;
@@ -13,8 +16,8 @@ use super::quota::{self, FILE, MEMORY, Overuse, UNLIMITED};
 use crate::broker::RequestError;
 use crate::status::Verdict;
 
-/// The name of the cluster-wide lock. No namespace or account key contains a slash.
-const LOCK: &str = "cluster/storage";
+/// How long a survey can refuse increases. Many refused Accounts then share one, instead of each looking up all others.
+const SURVEY_AGE_MAX_S: i64 = 30;
 const JSZ: &str = "$SYS.REQ.SERVER.PING.JSZ";
 const MEBIBYTE: u64 = 1 << 20;
 
@@ -60,59 +63,130 @@ pub(super) fn grows(from: Option<&OperatorLimits>, to: &OperatorLimits) -> bool 
     to.volume > from.volume || to.memory > from.memory
 }
 
-/// One account's exclusive right to grow. Keep it until the account's claims are published.
+/// The space that each account reserved at one time.
+#[derive(Default)]
+pub(crate) struct Survey {
+    taken_s: i64,
+    reserved: BTreeMap<String, Space>,
+}
+
+impl Survey {
+    async fn take(registry: Registry<'_>) -> Result<Survey, RequestError> {
+        let mut reserved = BTreeMap::new();
+        for key in registry.list().await? {
+            let claims = registry.lookup(&key).await?;
+            // Another account's corrupt ledger must not block this one.
+            let ledger = registry.read_ledger(&key).await.unwrap_or_default();
+            let limits = claims.as_ref().map(|claims| &claims.body.limits);
+            reserved.insert(key, Space::reserved(limits, ledger.overuse));
+        }
+        Ok(Survey {
+            taken_s: registry.now_s(),
+            reserved,
+        })
+    }
+
+    fn is_recent(&self, now_s: i64) -> bool {
+        (self.taken_s..self.taken_s + SURVEY_AGE_MAX_S).contains(&now_s)
+    }
+
+    /// The capacity that the accounts other than `key` do not reserve.
+    fn free(&self, capacity: Space, key: &str) -> Space {
+        let others = self.reserved.iter().filter(|(other, _)| *other != key);
+        others.fold(capacity, |free, (_, reserved)| {
+            free.combine(*reserved, u64::saturating_sub)
+        })
+    }
+}
+
+/// A request for higher storage limits.
+#[derive(Clone, Copy)]
+pub(super) struct Increase {
+    needed: Space,
+    /// What the account reserves already. It keeps that even if the cluster is overcommitted.
+    own: Space,
+}
+
+impl Increase {
+    /// `None` if `limits` reserve no more than those that the account holds.
+    pub(super) fn of(
+        limits: &OperatorLimits,
+        held: Option<&OperatorLimits>,
+        overuse: Overuse,
+    ) -> Option<Increase> {
+        grows(held, limits).then(|| Increase {
+            needed: Space::of(Some(limits)),
+            own: Space::reserved(held, overuse),
+        })
+    }
+
+    fn shortage(self, free: Space) -> Option<String> {
+        shortage(self.needed, free.combine(self.own, u64::max))
+    }
+}
+
+/// The space that one account can grow into. Keep it until the account's claims are published.
 pub(super) struct Reservation {
     /// The space that the other accounts leave.
-    free: Result<Space, RequestError>,
-    _lock: OwnedMutexGuard<()>,
+    free: Space,
+    /// The exclusive right to grow. Without it, `free` comes from an earlier survey and justifies only a refusal.
+    turn: Option<OwnedMutexGuard<Survey>>,
 }
 
 impl Reservation {
-    /// Call this before locking a namespace or a ledger, so that revocations do not wait for it.
-    pub(super) async fn begin(registry: Registry<'_>, key: &str) -> Reservation {
-        let capacity = capacity(registry).await;
-        let lock = registry.ledgers.lock(LOCK).await;
-        let free = match capacity {
-            Ok(capacity) => free(registry, capacity, key).await,
-            Err(error) => Err(error),
-        };
-        Reservation { free, _lock: lock }
-    }
-
-    /// Replaces JetStream limits that do not fit with those that the account has, and returns why.
-    ///
-    /// The account gets no part of its request, because one mistyped limit would then take all that is left.
-    pub(super) fn apply(
-        &self,
-        limits: &mut OperatorLimits,
-        held: Option<&OperatorLimits>,
-        overuse: Overuse,
-    ) -> Option<Verdict> {
-        if !grows(held, limits) {
-            return None;
+    /// Waits for other accounts that grow. Publish the account's withdrawals first, and hold no other lock.
+    pub(super) async fn begin(
+        registry: Registry<'_>,
+        key: &str,
+        increase: Increase,
+    ) -> Result<Reservation, RequestError> {
+        let capacity = capacity(registry).await?;
+        let mut survey = Arc::clone(&registry.ledgers.storage).lock_owned().await;
+        let free = survey.free(capacity, key);
+        if survey.is_recent(registry.now_s()) && increase.shortage(free).is_some() {
+            return Ok(Reservation { free, turn: None });
         }
-        let own = Space::reserved(held, overuse);
-        let outcome = match Space::of(held).volume {
-            0 => "the account has no JetStream",
-            _ => "the account keeps its previous JetStream limits",
-        };
-        let verdict = match &self.free {
-            Ok(free) => {
-                let why = shortage(Space::of(Some(&*limits)), free.combine(own, u64::max))?;
-                Verdict::stalled(
-                    Reason::StorageNotReserved,
-                    &format!("{why}. Until then {outcome}"),
-                )
-            }
-            Err(error) => Verdict::retrying(
-                Reason::StorageNotReserved,
-                &format!("{outcome} until the brokers report their free storage: {error}"),
-            ),
-        };
-        limits.jetstream = held.map(|it| it.jetstream.clone()).unwrap_or_default();
-        limits.tiered_limits = held.map(|it| it.tiered_limits.clone()).unwrap_or_default();
-        Some(verdict)
+        *survey = Survey::take(registry).await?;
+        Ok(Reservation {
+            free: survey.free(capacity, key),
+            turn: Some(survey),
+        })
     }
+}
+
+/// Replaces an increase that `reservation` does not cover with the JetStream limits that the account holds, and returns why.
+///
+/// The account gets no part of its request, because one mistyped limit would then take all that is left.
+pub(super) fn withhold(
+    reservation: Option<&Result<Reservation, RequestError>>,
+    limits: &mut OperatorLimits,
+    held: Option<&OperatorLimits>,
+    overuse: Overuse,
+) -> Option<Verdict> {
+    let increase = Increase::of(limits, held, overuse)?;
+    let outcome = match Space::of(held).volume {
+        0 => "the account has no JetStream",
+        _ => "the account keeps at most its previous JetStream limits",
+    };
+    let retry = |message: String| Verdict::retrying(Reason::StorageNotReserved, &message);
+    let unreserved = || retry(format!("{outcome} until its storage has been reserved"));
+    let verdict = match reservation {
+        Some(Ok(reservation)) => match increase.shortage(reservation.free) {
+            Some(why) => Verdict::stalled(
+                Reason::StorageNotReserved,
+                &format!("{why}. Until then {outcome}"),
+            ),
+            None if reservation.turn.is_some() => return None,
+            None => unreserved(),
+        },
+        Some(Err(error)) => retry(format!(
+            "{outcome} until the brokers report their free storage: {error}"
+        )),
+        None => unreserved(),
+    };
+    limits.jetstream = held.map(|it| it.jetstream.clone()).unwrap_or_default();
+    limits.tiered_limits = held.map(|it| it.tiered_limits.clone()).unwrap_or_default();
+    Some(verdict)
 }
 
 /// Explains what does not fit, if anything.
@@ -169,19 +243,4 @@ fn store(response: &[u8]) -> Option<Space> {
         volume: config["max_storage"].as_u64().filter(|bytes| *bytes > 0)?,
         memory: config["max_memory"].as_u64()?,
     })
-}
-
-/// The capacity that the accounts other than `key` do not reserve.
-async fn free(registry: Registry<'_>, capacity: Space, key: &str) -> Result<Space, RequestError> {
-    let mut free = capacity;
-    let mut others = registry.list().await?;
-    others.remove(key);
-    for other in others {
-        let claims = registry.lookup(&other).await?;
-        // Another account's corrupt ledger must not block this one.
-        let ledger = registry.read_ledger(&other).await.unwrap_or_default();
-        let limits = claims.as_ref().map(|claims| &claims.body.limits);
-        free = free.combine(Space::reserved(limits, ledger.overuse), u64::saturating_sub);
-    }
-    Ok(free)
 }

@@ -1,5 +1,6 @@
 //! Accounts reserve their storage limits on the brokers.
 
+use futures::FutureExt;
 use identity::jwt::OperatorLimits;
 
 use super::*;
@@ -47,6 +48,12 @@ fn files(size: &str) -> String {
     format!("jetstreamLimits: {{fileStore: {size}}}")
 }
 
+fn with_quota(mut cluster: Reserving, size: &str) -> Reserving {
+    let quota = serde_json::json!({"namespace": "a", "fileStore": size});
+    cluster.quota = serde_json::from_value(quota).expect("a quota");
+    cluster
+}
+
 /// A world whose broker stores 100Mi, of which 20Mi may be in memory.
 fn world() -> World {
     let world = World::new();
@@ -69,6 +76,14 @@ impl World {
             "{outcome:?}"
         );
         outcome.error
+    }
+
+    /// Reconciles an Account while another one is growing. `None` if it has to wait for that.
+    fn reserve_out_of_turn(&self, cluster: &Reserving) -> Option<Outcome> {
+        let _turn = block_on(self.reconciler.ledgers.storage.lock());
+        let account = cluster.set.iter().next().expect("an account");
+        let reconciling = self.reconciler.reconcile_one(cluster, account);
+        reconciling.now_or_never()
     }
 
     fn held_limits(&self, account: &str) -> OperatorLimits {
@@ -175,9 +190,7 @@ fn a_broker_that_is_down_still_counts() {
 #[test]
 fn only_what_a_namespace_quota_grants_is_reserved() {
     let world = world();
-    let mut cluster = cluster("a/one", &files("1Gi"));
-    let quota = serde_json::json!({"namespace": "a", "fileStore": "30Mi"});
-    cluster.quota = serde_json::from_value(quota).expect("a quota");
+    let cluster = with_quota(cluster("a/one", &files("1Gi")), "30Mi");
     assert_eq!(reason(&world.reserve(&cluster)), "QuotaExceeded");
     assert_eq!(world.held_limits("a/one").jetstream.disk_storage, 30 * MI);
     assert_eq!(world.storage_refusal("b/two", &files("70Mi")), None);
@@ -192,4 +205,57 @@ fn an_unknown_capacity_delays_only_the_increase() {
     assert!(world.reserve(&cluster("a/one", &spec)).retry);
     assert_eq!(world.held_limits("a/one").jetstream.disk_storage, 10 * MI);
     assert!(world.served("a/one").is_revoked("any", 1));
+}
+
+#[test]
+fn withdrawals_are_published_while_another_account_grows() {
+    for size in ["20Mi", "1Gi"] {
+        let world = world();
+        assert_eq!(world.storage_refusal("a/one", &files("10Mi")), None);
+        let withdrawals = "revokeIssuedBefore: '2027-01-01T00:00:00Z', limits: {connections: 7}";
+        let cluster = cluster("a/one", &format!("{}, {withdrawals}", files(size)));
+        assert!(world.reserve_out_of_turn(&cluster).is_none(), "{size}");
+        assert!(world.served("a/one").is_revoked("any", 1), "{size}");
+        let limits = world.held_limits("a/one");
+        assert_eq!((limits.jetstream.disk_storage, limits.conn), (10 * MI, 7));
+    }
+}
+
+#[test]
+fn an_account_at_its_namespace_quota_needs_no_reservation() {
+    let world = world();
+    let cluster = with_quota(cluster("a/one", &files("1Gi")), "30Mi");
+    world.reserve(&cluster);
+    let outcome = world
+        .reserve_out_of_turn(&cluster)
+        .expect("it does not wait");
+    assert_eq!(reason(&outcome), "QuotaExceeded");
+}
+
+#[test]
+fn the_requests_of_a_resync_grow_linearly_with_the_refused_accounts() {
+    let requests = |count: usize| {
+        let world = world();
+        let resync = || {
+            world.clock.fetch_add(60, Ordering::Relaxed);
+            for index in 0..count {
+                let account = format!("a/number{index}");
+                assert!(world.storage_refusal(&account, &files("1Gi")).is_some());
+            }
+            world.broker.requests()
+        };
+        resync();
+        resync()
+    };
+    assert!(requests(16) <= 4 * requests(4));
+}
+
+#[test]
+fn a_refused_account_gets_the_space_that_another_has_given_up() {
+    let world = world();
+    assert_eq!(world.storage_refusal("a/one", &files("60Mi")), None);
+    assert!(world.storage_refusal("b/two", &files("60Mi")).is_some());
+    assert_eq!(world.storage_refusal("a/one", &files("40Mi")), None);
+    world.clock.fetch_add(30, Ordering::Relaxed);
+    assert_eq!(world.storage_refusal("b/two", &files("60Mi")), None);
 }
