@@ -142,6 +142,10 @@ async fn apply(
         let held = earlier.limits(registry, &public_key);
         unreserved = reservation::withhold(reservation, limits, held, open.ledger.overuse);
     }
+    if let Some(available) = available {
+        // A withheld increase restores the previous limits, and the quota may have been lowered since.
+        quota::clamp(limits, available);
+    }
     let refusal = refusal.or(unreserved).or(over_quota);
     if let Some(served) = served {
         let change = (&served.body.limits, &claims.body.limits);

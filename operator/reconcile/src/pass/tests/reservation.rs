@@ -259,3 +259,19 @@ fn a_refused_account_gets_the_space_that_another_has_given_up() {
     world.clock.fetch_add(30, Ordering::Relaxed);
     assert_eq!(world.storage_refusal("b/two", &files("60Mi")), None);
 }
+
+#[test]
+fn a_refused_increase_stays_within_a_lowered_quota() {
+    for loses_volumes in [false, true] {
+        let world = world();
+        assert_eq!(world.storage_refusal("a/one", &files("60Mi")), None);
+        if loses_volumes {
+            world.broker.lose_claims();
+        }
+        let spec = "jetstreamLimits: {fileStore: 60Mi, memoryStore: 21Mi}";
+        let outcome = world.reserve(&with_quota(cluster("a/one", spec), "30Mi"));
+        assert_eq!(reason(&outcome), "StorageNotReserved");
+        let limits = world.held_limits("a/one").jetstream;
+        assert_eq!((limits.disk_storage, limits.mem_storage), (30 * MI, 0));
+    }
+}
