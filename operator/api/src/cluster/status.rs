@@ -50,6 +50,9 @@ pub struct ClusterStatus {
     pub replicas: i32,
     /// Number of ready brokers across all pools.
     pub ready_replicas: i32,
+    /// Number of brokers across all pools in the applied spec. Brokers that are being removed do not count.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub desired_replicas: Option<i32>,
     /// Ready and desired brokers, such as `3/3`.
     pub servers: String,
     /// Label selector of the default pool's pods, for the scale subresource.

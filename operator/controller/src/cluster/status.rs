@@ -130,6 +130,7 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
         conditions: conditions::merge(&before.conditions, states, cluster.metadata.generation, now),
         replicas: count(situation.servers.iter().filter(own).count()),
         ready_replicas: count(ready),
+        desired_replicas: Some(valid.pools.iter().map(|it| i32::from(it.replicas)).sum()),
         servers: format!("{ready}/{desired}"),
         selector: selector(&valid.name),
         image: valid.image.clone(),

@@ -180,18 +180,17 @@ impl ClusterView {
     }
 }
 
-/// The number of brokers that the Cluster is to have. While its spec is not applied, that is the number in its status:
-/// a refused commit must not change the replicas of streams.
+/// The number of brokers in the applied spec, so that a refused commit does not change the replicas of streams.
+/// The status of 0.4.0 has only the members, and a new Cluster has only its spec.
 fn broker_count(object: &ClusterObject) -> u16 {
     let spec = &object.data["spec"];
     let status = &object.data["status"];
     let pools = spec["pools"].as_array().into_iter().flatten().chain([spec]);
-    let stated = pools.filter_map(|pool| pool["replicas"].as_u64()).sum();
-    let is_applied = status["appliedGeneration"].as_i64() == object.metadata.generation;
-    let servers = status["servers"].as_str().filter(|_| !is_applied);
-    let running = servers.and_then(|servers| servers.split_once('/')?.1.parse().ok());
-    let count: u64 = running.filter(|count| *count > 0).unwrap_or(stated);
-    u16::try_from(count).unwrap_or(u16::MAX)
+    let stated: u64 = pools.filter_map(|pool| pool["replicas"].as_u64()).sum();
+    let members = status["members"].as_array().filter(|it| !it.is_empty());
+    let listed = members.map(|members| members.len() as u64);
+    let applied = status["desiredReplicas"].as_u64();
+    u16::try_from(applied.or(listed).unwrap_or(stated)).unwrap_or(u16::MAX)
 }
 
 fn served_url(object: &ClusterObject) -> Option<&str> {

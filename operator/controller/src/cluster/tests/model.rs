@@ -616,6 +616,22 @@ async fn a_refused_commit_does_not_change_the_brokers_that_streams_count_on() {
 }
 
 #[tokio::test]
+async fn a_leaving_broker_does_not_count_while_a_commit_is_refused() {
+    let world = World::new(Commit::default()).await;
+    let refused = json!({"replicas": 5, "configOverrides": {"server_name": "a"}});
+    for (generation, spec) in [(98, json!({"replicas": 1})), (99, refused)] {
+        edit(&world.kubernetes, CLUSTER, |it| {
+            it["spec"] = spec;
+            it["metadata"]["generation"] = generation.into();
+        });
+        world.reconcile().await;
+        let object = serde_json::from_value(world.kubernetes.get(CLUSTER).unwrap()).unwrap();
+        let view = crate::topology::clusters::ClusterView::of(&object);
+        assert_eq!(view.brokers.count, 1, "{generation}");
+    }
+}
+
+#[tokio::test]
 async fn a_listener_whose_removal_waits_keeps_its_peers() {
     for restarts in [Restarts::Later, Restarts::Manual] {
         let mut world = World::new(Commit::new(&[Field::Mqtt], restarts)).await;
