@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 /// A broker with this tag gets no streams.
-const EXCLUDED_TAG: &str = "!jetstream";
+pub(crate) const EXCLUDED_TAG: &str = "!jetstream";
 
 /// The brokers that a cluster is meant to have, whether they run or not.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -3,6 +3,7 @@
 mod access;
 pub(crate) mod accounts;
 mod authorization;
+mod capacity;
 mod claims;
 mod deletion_login;
 pub(crate) mod enforce;

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use api::{Quantity, Reason};
 use identity::jwt::OperatorLimits;
-use serde_json::Value;
 use tokio::sync::OwnedMutexGuard;
 
 use super::Registry;
+use super::capacity::{Capacity, Space};
 use super::quota::{self, FILE, MEMORY, Overuse, UNLIMITED};
 use crate::broker::RequestError;
 use crate::status::Verdict;
@@ -20,14 +20,6 @@ use crate::status::Verdict;
 const SURVEY_AGE_MAX_S: i64 = 30;
 const JSZ: &str = "$SYS.REQ.SERVER.PING.JSZ";
 const MEBIBYTE: u64 = 1 << 20;
-
-/// Bytes on all brokers together.
-#[derive(Clone, Copy, Default)]
-struct Space {
-    /// Includes `memory`, because memory streams are also written to the volumes.
-    volume: u64,
-    memory: u64,
-}
 
 impl Space {
     /// What an account with these limits can fill, and the data that it still stores beyond them.
@@ -46,13 +38,6 @@ impl Space {
 
     fn of(limits: Option<&OperatorLimits>) -> Space {
         Space::reserved(limits, Overuse::default())
-    }
-
-    fn combine(self, other: Space, operation: fn(u64, u64) -> u64) -> Space {
-        Space {
-            volume: operation(self.volume, other.volume),
-            memory: operation(self.memory, other.memory),
-        }
     }
 }
 
@@ -129,6 +114,8 @@ impl Increase {
 pub(super) struct Reservation {
     /// The space that the other accounts leave.
     free: Space,
+    /// How many brokers did not report their storage.
+    missing: usize,
     /// The exclusive right to grow. Without it, `free` comes from an earlier survey and justifies only a refusal.
     turn: Option<OwnedMutexGuard<Survey>>,
 }
@@ -140,15 +127,20 @@ impl Reservation {
         key: &str,
         increase: Increase,
     ) -> Result<Reservation, RequestError> {
-        let capacity = capacity(registry).await?;
+        let Capacity { space, missing } = capacity(registry).await?;
         let mut survey = Arc::clone(&registry.ledgers.storage).lock_owned().await;
-        let free = survey.free(capacity, key);
+        let free = survey.free(space, key);
         if survey.is_recent(registry.now_s()) && increase.shortage(free).is_some() {
-            return Ok(Reservation { free, turn: None });
+            return Ok(Reservation {
+                free,
+                missing,
+                turn: None,
+            });
         }
         *survey = Survey::take(registry).await?;
         Ok(Reservation {
-            free: survey.free(capacity, key),
+            free: survey.free(space, key),
+            missing,
             turn: Some(survey),
         })
     }
@@ -172,6 +164,10 @@ pub(super) fn withhold(
     let unreserved = || retry(format!("{outcome} until its storage has been reserved"));
     let verdict = match reservation {
         Some(Ok(reservation)) => match increase.shortage(reservation.free) {
+            Some(why) if reservation.missing > 0 => retry(format!(
+                "{} of the brokers did not report their storage. Without them, {why}. Until then {outcome}",
+                reservation.missing
+            )),
             Some(why) => Verdict::stalled(
                 Reason::StorageNotReserved,
                 &format!("{why}. Until then {outcome}"),
@@ -212,35 +208,11 @@ fn shortage(needed: Space, available: Space) -> Option<String> {
     ))
 }
 
-/// The sum of the brokers' storage limits. In a super-cluster that covers all clusters, as an account's limits do.
-async fn capacity(registry: Registry<'_>) -> Result<Space, RequestError> {
+async fn capacity(registry: Registry<'_>) -> Result<Capacity, RequestError> {
     let system = registry.roots.system_caller();
     let responses = registry.broker.gather(&system, JSZ, Vec::new()).await?;
-    let expected = registry.resources.brokers().map_or(0, |it| it.count);
-    total(&responses, expected.into()).ok_or_else(|| RequestError::NoAnswer {
+    let brokers = registry.resources.brokers().unwrap_or_default();
+    Capacity::of(&responses, &brokers).ok_or_else(|| RequestError::NoAnswer {
         subject: JSZ.to_owned(),
-    })
-}
-
-/// A broker that did not respond counts like the smallest that did, so that a restart refuses no Account.
-fn total(responses: &[Vec<u8>], expected: usize) -> Option<Space> {
-    let mut stores = Vec::from_iter(responses.iter().filter_map(|it| store(it)));
-    let smallest = stores
-        .iter()
-        .copied()
-        .reduce(|a, b| a.combine(b, u64::min))?;
-    stores.resize(stores.len().max(expected), smallest);
-    stores
-        .into_iter()
-        .reduce(|a, b| a.combine(b, u64::saturating_add))
-}
-
-/// The storage limits in one broker's response, if it runs JetStream.
-fn store(response: &[u8]) -> Option<Space> {
-    let response: Value = serde_json::from_slice(response).ok()?;
-    let config = &response["data"]["config"];
-    Some(Space {
-        volume: config["max_storage"].as_u64().filter(|bytes| *bytes > 0)?,
-        memory: config["max_memory"].as_u64()?,
     })
 }

@@ -178,12 +178,14 @@ fn a_lower_limit_does_not_free_what_is_still_stored() {
 }
 
 #[test]
-fn a_broker_that_is_down_still_counts() {
+fn a_broker_that_is_down_delays_only_an_increase_that_needs_its_space() {
     let world = world();
-    for (size, fits) in [("301Mi", false), ("300Mi", true)] {
+    for (size, fits) in [("101Mi", false), ("100Mi", true)] {
         let mut cluster = cluster("a/one", &files(size));
         cluster.brokers = 3;
-        assert_eq!(world.reserve(&cluster).is_synced(), fits, "{size}");
+        let outcome = world.reserve(&cluster);
+        assert_eq!(outcome.is_synced(), fits, "{size}");
+        assert_eq!(outcome.retry, !fits, "{size}");
     }
 }
 
