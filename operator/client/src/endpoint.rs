@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use async_nats::{Client, ConnectOptions, Request, ServerAddr};
+use jetstream_api::timestamp::Timestamp;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -113,11 +114,24 @@ impl Endpoint {
         filter: &str,
         seq: u64,
     ) -> Result<Option<StoredMessage>> {
+        let body = json!({"seq": seq.max(1), "next_by_subj": filter});
+        self.find_message(stream, body).await
+    }
+
+    /// The first message that was stored at or after `time`.
+    pub async fn first_since(
+        &self,
+        stream: &str,
+        time: Timestamp,
+    ) -> Result<Option<StoredMessage>> {
+        self.find_message(stream, json!({"start_time": time})).await
+    }
+
+    async fn find_message(&self, stream: &str, body: Value) -> Result<Option<StoredMessage>> {
         #[derive(Deserialize)]
         struct Found {
             message: StoredMessage,
         }
-        let body = json!({"seq": seq.max(1), "next_by_subj": filter});
         let found = self
             .call::<Found>(&format!("STREAM.MSG.GET.{stream}"), &body)
             .await;

@@ -171,11 +171,25 @@ async fn an_object_store_is_not_replaced_in_the_middle_of_an_upload() {
     let site = Site::start().await;
     let store = json!({"name": "OBJ_b", "subjects": ["$O.b.C.>", "$O.b.M.>"]});
     site.call("STREAM.CREATE.OBJ_b", store).await;
-    assert!(is_acknowledged(&site.client, "$O.b.M.first").await);
+    let complete = async |upload: &str| {
+        let metadata = json!({"nuid": upload, "chunks": 1}).to_string();
+        let response = site
+            .client
+            .request(format!("$O.b.M.{upload}"), metadata.into());
+        let ack: Value = serde_json::from_slice(&response.await.unwrap().payload).unwrap();
+        assert_eq!(ack["error"], Value::Null);
+    };
+    assert!(is_acknowledged(&site.client, "$O.b.C.first").await);
+    complete("first").await;
     site.back_up("").await;
-    assert!(is_acknowledged(&site.client, "$O.b.C.second").await);
+    assert!(is_acknowledged(&site.client, "$O.b.C.paused").await);
     let refusal = site.restore("--replace").await.unwrap_err();
     assert_says(&refusal, "an object is being uploaded");
-    assert!(is_acknowledged(&site.client, "$O.b.M.second").await);
+    // An upload that completes later does not hide the paused one.
+    assert!(is_acknowledged(&site.client, "$O.b.C.later").await);
+    complete("later").await;
+    let refusal = site.restore("--replace").await.unwrap_err();
+    assert_says(&refusal, "an object is being uploaded");
+    complete("paused").await;
     site.restore("--replace").await.unwrap();
 }
