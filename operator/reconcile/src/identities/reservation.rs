@@ -137,9 +137,15 @@ impl Reservation {
                 turn: None,
             });
         }
-        *survey = Survey::take(registry).await?;
+        let fresh = Survey::take(registry).await?;
+        let free = fresh.free(space, key);
+        *survey = match increase.shortage(free) {
+            Some(_) => fresh,
+            // The grant outdates it.
+            None => Survey::default(),
+        };
         Ok(Reservation {
-            free: survey.free(space, key),
+            free,
             missing,
             turn: Some(survey),
         })
