@@ -21,6 +21,7 @@ mod attempt;
 mod authority;
 mod availability;
 mod bootstrap;
+mod bridges;
 mod build;
 mod catching_up;
 pub(crate) mod certificates;

@@ -44,6 +44,8 @@ pub struct Found {
     pub pod_defaults: PodDefaults,
     pub logins: reconcile::logins::Logins,
     pub token_login: super::token_login::TokenLogin,
+    /// The namespaces that have Bridges of this Cluster. Empty unless the NetworkPolicy restricts clients.
+    pub bridge_namespaces: BTreeSet<String>,
     pub stateful_sets: BTreeMap<String, StatefulSet>,
     /// The servers that the previous status lists.
     pub members: Vec<String>,
@@ -120,6 +122,12 @@ pub async fn dereference(cluster: &Cluster, context: &Context) -> Result<Found, 
                 what: "the Users and Secrets of logins".to_owned(),
                 source,
             })?,
+        bridge_namespaces: super::bridges::namespaces(cluster, context).await.map_err(
+            |source| Error::Read {
+                what: "the Users of Bridges".to_owned(),
+                source,
+            },
+        )?,
         issuance: issuance(client, &namespace, &labelled).await?,
         stateful_sets,
         members: members(cluster),

@@ -57,6 +57,8 @@ pub struct ValidCluster {
     pub gateway_login: Option<Login>,
     pub logins: reconcile::logins::Logins,
     pub token_login: super::token_login::TokenLogin,
+    /// The namespaces whose Bridge pods the NetworkPolicy admits.
+    pub bridge_namespaces: Vec<String>,
     /// The token that the monitoring port requires, if any.
     pub monitor_token: Option<reconcile::Secret>,
     /// The maintenance windows. If there are none, servers may be restarted at any time.
@@ -236,6 +238,7 @@ pub fn validate(
         gateway_login: links::gateway_login(spec, found)?,
         logins: found.logins.clone(),
         token_login: found.token_login.clone(),
+        bridge_namespaces: found.bridge_namespaces.iter().cloned().collect(),
         monitor_token: monitor_login::required(spec, found),
         windows: windows(spec)?,
         spec: spec.clone(),

@@ -6,13 +6,15 @@ use k8s_openapi::api::networking::v1::{
     IPBlock, NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort,
     NetworkPolicySpec,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use super::super::validate::ValidCluster;
 use super::metadata;
 use crate::names;
 
+/// The label that the API server sets to a namespace's name.
+const NAMESPACE_LABEL: &str = "kubernetes.io/metadata.name";
 /// Istio's ambient mode tunnels all traffic to this port.
 const AMBIENT_TUNNEL_PORT: i32 = 15008;
 /// Istio's ambient mode rewrites the source address of kubelet probes to these.
@@ -25,7 +27,7 @@ pub fn network_policy(cluster: &ValidCluster) -> NetworkPolicy {
     let settings = &cluster.spec.network_policy;
     let clients = Some(settings.clients_from.clone()).filter(|from| !from.is_empty());
     let monitors = match settings.monitor_from.is_empty() {
-        true => vec![everywhere(LabelSelector::default())],
+        true => vec![all_pods()],
         false => {
             let mut from = settings.monitor_from.clone();
             from.push(operator(cluster));
@@ -37,9 +39,8 @@ pub fn network_policy(cluster: &ValidCluster) -> NetworkPolicy {
         from.push(operator(cluster));
         from
     });
-    // An Account can admit Bridges of any namespace.
     let with_bridges = clients.clone().map(|mut from| {
-        from.push(everywhere(selects(names::bridges())));
+        from.extend(bridges(cluster));
         from
     });
     let own = NetworkPolicyPeer {
@@ -98,13 +99,32 @@ fn rule(port: i32, from: Option<Vec<NetworkPolicyPeer>>) -> NetworkPolicyIngress
     }
 }
 
-/// A peer that selects these pods in all namespaces.
-fn everywhere(pods: LabelSelector) -> NetworkPolicyPeer {
+fn all_pods() -> NetworkPolicyPeer {
     NetworkPolicyPeer {
         namespace_selector: Some(LabelSelector::default()),
-        pod_selector: Some(pods),
+        pod_selector: Some(LabelSelector::default()),
         ..NetworkPolicyPeer::default()
     }
+}
+
+/// The pods of Bridges, if there are any. Anyone can give a pod their labels, so those count only where the Cluster has a Bridge.
+fn bridges(cluster: &ValidCluster) -> Option<NetworkPolicyPeer> {
+    if cluster.bridge_namespaces.is_empty() {
+        return None;
+    }
+    let is_listed = LabelSelectorRequirement {
+        key: NAMESPACE_LABEL.to_owned(),
+        operator: "In".to_owned(),
+        values: Some(cluster.bridge_namespaces.clone()),
+    };
+    Some(NetworkPolicyPeer {
+        namespace_selector: Some(LabelSelector {
+            match_expressions: Some(vec![is_listed]),
+            ..LabelSelector::default()
+        }),
+        pod_selector: Some(selects(names::bridges())),
+        ..NetworkPolicyPeer::default()
+    })
 }
 
 fn selects(labels: BTreeMap<String, String>) -> LabelSelector {
@@ -124,7 +144,7 @@ fn operator(cluster: &ValidCluster) -> NetworkPolicyPeer {
     };
     let namespace = cluster.pod_defaults.operator_namespace.as_str();
     NetworkPolicyPeer {
-        namespace_selector: matching(&[("kubernetes.io/metadata.name", namespace)]),
+        namespace_selector: matching(&[(NAMESPACE_LABEL, namespace)]),
         pod_selector: matching(&[
             ("app.kubernetes.io/name", "weir"),
             ("app.kubernetes.io/component", "operator"),

@@ -82,6 +82,7 @@ pub fn found() -> Found {
         },
         logins: Default::default(),
         token_login: Default::default(),
+        bridge_namespaces: Default::default(),
         stateful_sets: BTreeMap::new(),
         members: Vec::new(),
         pods: BTreeMap::new(),

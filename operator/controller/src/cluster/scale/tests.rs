@@ -53,6 +53,7 @@ fn cluster(replicas: u16) -> ValidCluster {
         gateway_login: None,
         logins: Default::default(),
         token_login: Default::default(),
+        bridge_namespaces: Vec::new(),
         leftover: Vec::new(),
         spec: Default::default(),
         endpoints: Default::default(),

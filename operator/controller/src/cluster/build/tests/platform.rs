@@ -374,6 +374,24 @@ fn the_operator_is_admitted_only_from_its_namespace() {
     assert_eq!(namespaces, [&own, &own]);
 }
 
+#[test]
+fn bridges_are_admitted_only_from_the_namespaces_that_have_one() {
+    let spec = "{allowedNamespaces: ['*'], networkPolicy: {clientsFrom: [{podSelector: {}}]}}";
+    let admitted = |found: &Found| {
+        let policy = json!(objects(spec, found).network_policy);
+        let peers = policy["spec"]["ingress"][0]["from"].as_array();
+        let peers = peers.expect("peers").iter();
+        let bridges = peers.filter(|peer| peer["podSelector"].to_string().contains("bridge"));
+        Value::from_iter(bridges.map(|peer| peer["namespaceSelector"].clone()))
+    };
+    let mut found = found();
+    assert_eq!(admitted(&found), json!([]));
+    found.bridge_namespaces.insert("team".to_owned());
+    let listed =
+        json!({"key": "kubernetes.io/metadata.name", "operator": "In", "values": ["team"]});
+    assert_eq!(admitted(&found), json!([{"matchExpressions": [listed]}]));
+}
+
 fn memory_limit(spec: &str, found: &Found) -> Value {
     pod(spec, found)["containers"][0]["resources"]["limits"]["memory"].clone()
 }
