@@ -329,6 +329,8 @@ reasons! {
             => "To get it back, annotate the Cluster as the message says.";
         KeyRestored: "The account's key was restored from the Cluster's copy."
             => "Check that the namespace still belongs to the same tenant." in "on-call/disaster-recovery.md#keys-lost";
+        KeyRetained: "A retained account of this namespace and name may be another tenant's."
+            => "Have the Cluster's owner approve, or choose another name." in "on-call/disaster-recovery.md#keys-lost";
         KeysBlocked: "Keys of an ordered consumer have reached `maxDeliver`."
             => "Release them." in "on-call/troubleshooting.md#weirkeysblocked";
         MaxBytesRequired: "The Account requires a size limit, which the stream of MQTT sessions lacks."

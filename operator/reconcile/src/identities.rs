@@ -16,6 +16,7 @@ pub(crate) mod mqtt;
 mod passwords;
 mod permissions;
 mod quota;
+mod reclaim;
 mod reservation;
 mod resolver;
 mod retained;

@@ -14,7 +14,9 @@ use super::imports::{Applicant, Decision, decide};
 use super::ledger::Ledger;
 use super::reservation::{self, Increase, Reservation};
 use super::signing::Ring;
-use super::{Error, Registry, access, authorization, escrow, quota, retained, signing, usage};
+use super::{
+    Error, Registry, access, authorization, escrow, quota, reclaim, retained, signing, usage,
+};
 use crate::bootstrap::{RootsError, load, load_or_make};
 use crate::broker::{Caller, RequestError, own_user};
 use crate::dereference::{AccountPlace, DereferenceError};
@@ -119,6 +121,7 @@ async fn apply(
     };
     let mut open = registry.open_ledger(&public_key).await?;
     open.ledger.set_account(id);
+    open.ledger.unclaimed_since_s = None;
     let (imports, unresolved) = imports(registry, desired).await?;
     let earlier = Earlier::read(registry, id, &public_key).await?;
     let may_change = desired.may_change(earlier.served.is_some());
@@ -442,6 +445,12 @@ async fn try_delete(
         return Ok(Verdict::Skipped(format!(
             "{heir} has the same key, and takes the account over"
         )));
+    }
+    let ledger = registry.read_ledger(&account).await?;
+    if let Some(held) = reclaim::check(registry.resources, resource, &account, &ledger)
+        && !registry.has_key(resource, &account, &place.id).await?
+    {
+        return Ok(held);
     }
     if let Some(held) = retained::delete_streams(registry, place, resource, holder).await? {
         return Ok(held);

@@ -101,6 +101,11 @@ async fn sweep_account(registry: Registry<'_>, key: &str) -> Result<Option<Strin
         return Ok(None);
     };
     open.ledger.set_account(&id);
+    // Only on Kubernetes can a name pass to someone else.
+    if registry.store.namespace().is_some() && registry.resources.is_gone(&id) {
+        let since_s = &mut open.ledger.unclaimed_since_s;
+        since_s.get_or_insert(registry.now_s());
+    }
     review(registry, &mut open).await?;
     let mut claims = served.clone();
     let is_suspended = access::is_suspended(registry.resources, &open.ledger);

@@ -1,12 +1,13 @@
 //! Copies of generated account keys in the Cluster's namespace, where the data is. They outlive the namespace of a tenant.
 //!
 //! A copy is returned to the Account, by namespace and name, that last managed the account. An earlier one needs the approval of
-//! the Cluster's owner. A user-provided seed is not copied, because it may be valid on other servers.
+//! the Cluster's owner, as does one that comes late (`reclaim`). A user-provided seed is not copied, because it may be valid on
+//! other servers.
 
 use api::{APPROVE_ANNOTATION, Reason};
 
 use super::ledgers::OpenLedger;
-use super::{Error, Registry, accounts, signing};
+use super::{Error, Registry, accounts, reclaim, signing};
 use crate::bootstrap::RootsError;
 use crate::dereference::AccountPlace;
 use crate::keys::Entry;
@@ -116,6 +117,10 @@ pub(super) async fn restore(
             );
             return Ok(Some(Verdict::stalled(Reason::KeyMoved, &message)));
         }
+    } else if let Some(resource) = registry.resources.find(&place.id)
+        && let Some(held) = reclaim::check(registry.resources, &resource, &key, &ledger)
+    {
+        return Ok(Some(held));
     }
     let served = registry.lookup(&key).await?;
     if let Some(served) = &served {

@@ -35,6 +35,9 @@ pub(super) struct Ledger {
     /// The Accounts that had the key before, latest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     former_accounts: Vec<String>,
+    /// When the Account was first found to be gone. Unset again once an Account has the key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) unclaimed_since_s: Option<i64>,
     /// The Users, by `namespace/name`.
     holders: BTreeMap<String, Holder>,
     pub(super) revocations: RevocationList,

@@ -687,3 +687,73 @@ async fn a_moved_account_returns_only_with_the_approval_of_the_cluster() {
     model.run.restart_operator();
     model.revert("a move with the seed").await;
 }
+
+/// Prunes the tenant with its namespace, and sets the clock of the API server that many hours ahead.
+async fn without_namespace(hours: i64) -> Model {
+    use k8s_openapi::jiff::{SignedDuration, Timestamp};
+
+    let mut model = Model::new(seeds().start).await;
+    model.prune(&TENANT).await;
+    let run = &mut model.run;
+    run.kubernetes.remove_below("/api/v1/namespaces/team/");
+    let later = Timestamp::now() + SignedDuration::from_hours(hours);
+    run.now = later.to_string().leak();
+    model
+}
+
+/// The annotation that an Account asks the Cluster's owner for.
+fn reclaiming_approval(model: &Model) -> Value {
+    let (reason, message) = ready(&model.run.kubernetes, &path(ACCOUNT));
+    assert_eq!(reason, "KeyRetained");
+    let mut words = message.split(['=', ';']);
+    json!({api::APPROVE_ANNOTATION: words.find(|it| it.starts_with("return-")).unwrap()})
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_namespace_that_returns_within_a_day_needs_no_approval() {
+    let mut model = without_namespace(23).await;
+    model.revert("a pruned namespace").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_later_user_of_the_name_gets_the_account_only_from_the_owner_of_the_cluster() {
+    let mut model = without_namespace(25).await;
+    for name in [ACCOUNT, USER] {
+        model.run.create(name, spec(name));
+    }
+    model.run.settle().await;
+    let approval = reclaiming_approval(&model);
+    let own = approval.clone();
+    model
+        .run
+        .edit(ACCOUNT, |it| it["metadata"]["annotations"] = own);
+    model.run.settle().await;
+    assert_eq!(model.reason(ACCOUNT), "KeyRetained");
+    for secret in ["app", "app-account"] {
+        let secret = format!("/api/v1/namespaces/team/secrets/{secret}");
+        assert_eq!(model.run.kubernetes.get(&secret), None);
+    }
+
+    model.run.cluster_metadata["annotations"] = approval;
+    model.run.restart_operator();
+    model.revert("a late revert").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_later_user_of_the_name_cannot_delete_the_account() {
+    let mut model = without_namespace(25).await;
+    model.run.create(ACCOUNT, spec(ACCOUNT));
+    model.set_policy(ACCOUNT, "Delete").await;
+    model.prune(&[ACCOUNT]).await;
+    assert_eq!(model.reason(ACCOUNT), "KeyRetained");
+    let outdated = reclaiming_approval(&model);
+    model.set_policy(ACCOUNT, "Retain").await;
+    assert_eq!(model.run.kubernetes.get(&path(ACCOUNT)), None);
+    assert!(model.lost().is_empty());
+
+    model.run.cluster_metadata["annotations"] = outdated;
+    model.run.restart_operator();
+    model.run.create(ACCOUNT, spec(ACCOUNT));
+    model.run.settle().await;
+    assert_eq!(model.reason(ACCOUNT), "KeyRetained");
+}
