@@ -1,5 +1,6 @@
 # Streams on external NATS servers that the operator does not manage, such as another team's, a provider's or an
 # existing installation. Each resource sets `connection` instead of `accountRef`.
+# The operator's Helm value secretPolicy.allowedServers must list each URL.
 #
 # Store a credentials file (as written by `nats` or `nsc`) that is allowed to create streams in a Secret:
 #

@@ -79,7 +79,8 @@ secretPolicy:
   # write a Stream can read the Secrets of its namespace.
   enabled: true
   # The URLs that `connection.servers` may name, to which the operator's pod connects. `*` allows all, and an empty list none.
-  allowedServers: ["*"]
+  # A resource keeps the servers that it already names.
+  allowedServers: []
 
 uninstall:
   # Remove Weir's finalizers in a pre-delete hook Job that runs the operator's image. Without it, Users and resources with

@@ -8,7 +8,7 @@ variables.spec.{{ $field }}.hasValue() && variables.spec.{{ $field }} != variabl
 {{- end }}
 {{- /* The cost limit of a policy allows 28 authorization checks. */}}
 {{- $checks := 16 }}
-{{- $servers := dig "allowedServers" (list "*") (.Values.secretPolicy | default dict) }}
+{{- $servers := dig "allowedServers" (list) (.Values.secretPolicy | default dict) }}
 {{- range $group := (.Files.Get "files/field-policy.yaml" | fromYaml).groups }}
 {{- $isBridge := has "bridges" $group.resources }}
 {{- $podValues := ternary $.Values.bridgePolicy $.Values.podTemplatePolicy $isBridge | default dict }}

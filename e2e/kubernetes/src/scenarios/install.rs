@@ -17,6 +17,8 @@ pub const STREAM_NAME: &str = "ORDERS";
 pub const SUBJECT: &str = "orders.e2e";
 /// The operator's rights end with these namespaces, until the scenario of the uninstall.
 const ITS_NAMESPACES: &str = "watchNamespaces={default,lab}";
+/// The servers that scenarios name in a `connection`.
+const ITS_SERVERS: &str = "secretPolicy.allowedServers={nats://sink.invalid,nats://nats.old.svc:4222,nats://main.converted.svc:4222}";
 const ITS_ACCOUNT: &str = "--as=system:serviceaccount:weir-system:weir";
 
 pub async fn install(world: &mut World) -> anyhow::Result<Outcome> {
@@ -123,7 +125,7 @@ pub async fn helm_install_chart(chart: &str, image: &str, settings: &[&str]) -> 
     let tag = format!("image.tag={tag}");
     let mut arguments = vec!["upgrade", "--install", RELEASE, chart];
     arguments.extend(["--namespace", SYSTEM, "--create-namespace"]);
-    arguments.extend(["--set", &repository, "--set", &tag]);
+    arguments.extend(["--set", &repository, "--set", &tag, "--set", ITS_SERVERS]);
     arguments.extend(settings);
     arguments.extend(["--wait", "--timeout", "180s"]);
     helm(&arguments).await?;

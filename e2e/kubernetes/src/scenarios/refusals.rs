@@ -27,6 +27,12 @@ const WRONG: &[Wrong] = &[
         "set exactly one of accountRef (an Account) and connection (external NATS servers)",
     ),
     (
+        "Stream",
+        "bad",
+        "{connection: {servers: ['nats://unlisted.invalid']}}",
+        "not in the operator's Helm value secretPolicy.allowedServers",
+    ),
+    (
         "Cluster",
         "main.eu",
         "{replicas: 3}",
