@@ -73,6 +73,12 @@ fn adapted(mut definition: CustomResourceDefinition) -> CustomResourceDefinition
     let mut stable = alpha.clone();
     crate::ALPHA_VERSION.clone_into(&mut alpha.name);
     alpha.storage = false;
+    alpha.deprecated = Some(true);
+    alpha.deprecation_warning = Some(format!(
+        "{} is deprecated; use {}, which has the same fields",
+        crate::ALPHA_API_VERSION,
+        crate::API_VERSION
+    ));
     if let Some(schema) = alpha
         .schema
         .as_mut()
@@ -83,6 +89,7 @@ fn adapted(mut definition: CustomResourceDefinition) -> CustomResourceDefinition
         crate::spelling::add_limit_aliases(kind, schema);
         stable.schema.get_or_insert_default().open_api_v3_schema =
             Some(v1::schema(kind, schema.clone()));
+        v1::refuse_new_overlaps(kind, schema);
         // With descriptions in both versions, the Cluster would be too large for a client-side `kubectl apply`.
         visit(schema, |it| it.description = None);
         schema.description = Some(format!(

@@ -68,7 +68,7 @@ pub const GROUP: &str = "weir.dev";
 /// The version that the API server stores, and that manifests should have.
 pub const VERSION: &str = "v1";
 pub const API_VERSION: &str = "weir.dev/v1";
-/// The other version that is served. It has the same fields and fewer rules, so it accepts every stored object.
+/// The deprecated version that is still served. It has the same fields and fewer rules, so it accepts every stored object.
 pub const ALPHA_VERSION: &str = "v1alpha1";
 pub const ALPHA_API_VERSION: &str = "weir.dev/v1alpha1";
 /// The namespace of a resource that names none.

@@ -166,6 +166,8 @@ fn both_versions_have_the_same_fields_and_v1_is_stored() {
         let versions = &definition.spec.versions;
         let served = Vec::from_iter(versions.iter().map(|it| (&*it.name, it.served, it.storage)));
         assert_eq!(served, [("v1alpha1", true, false), ("v1", true, true)]);
+        let deprecated = Vec::from_iter(versions.iter().map(|it| it.deprecated == Some(true)));
+        assert_eq!(deprecated, [true, false]);
         let [alpha, stable] = [0, 1].map(|index| {
             let mut all = Vec::new();
             fields(

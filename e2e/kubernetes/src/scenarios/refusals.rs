@@ -33,6 +33,12 @@ const WRONG: &[Wrong] = &[
         "not in the operator's Helm value secretPolicy.allowedServers",
     ),
     (
+        "Stream",
+        "bad",
+        "{accountRef: {name: shop}, subjects: [bad.one, bad.*]}",
+        "subjects must not overlap; remove the narrower one",
+    ),
+    (
         "Cluster",
         "main.eu",
         "{replicas: 3}",

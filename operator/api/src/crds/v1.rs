@@ -11,6 +11,7 @@ use crate::spelling::pascal_case;
 
 /// The cost limit of a rule allows comparing this many subjects with each other. Brokers check the rest.
 const SUBJECTS_COMPARED: usize = 32;
+const SUBJECTS_OVERLAP: &str = "subjects must not overlap; remove the narrower one";
 /// The lists in `podTemplate` whose items are Kubernetes' own types and need a name.
 const NAMED_ITEMS: [&str; 5] = [
     "env",
@@ -52,6 +53,24 @@ pub(super) fn schema(kind: &str, mut root: JSONSchemaProps) -> JSONSchemaProps {
     root
 }
 
+/// Makes `v1alpha1` refuse overlapping subjects too, unless the stored object has them. Brokers never accept such a stream.
+pub(super) fn refuse_new_overlaps(kind: &str, alpha: &mut JSONSchemaProps) {
+    if kind == "Stream"
+        && let Some(subjects) = field(alpha, "spec.subjects")
+    {
+        let rules = subjects.x_kubernetes_validations.get_or_insert_default();
+        rules.push(ValidationRule {
+            rule: format!(
+                "(oldSelf.hasValue() && oldSelf.value() == self) || {}",
+                subjects_are_disjoint()
+            ),
+            message: Some(SUBJECTS_OVERLAP.to_owned()),
+            optional_old_self: Some(true),
+            ..ValidationRule::default()
+        });
+    }
+}
+
 fn field<'a>(root: &'a mut JSONSchemaProps, path: &str) -> Option<&'a mut JSONSchemaProps> {
     path.split_terminator('.').try_fold(root, |parent, name| {
         parent.properties.as_mut()?.get_mut(name)
@@ -67,7 +86,7 @@ fn rules(kind: &str) -> Vec<(&'static str, String, &'static str)> {
             "each entry must be the name of a namespace, or * for all; patterns are not supported",
         )],
         "Stream" => vec![
-            ("spec.subjects", subjects_are_disjoint(), "subjects must not overlap; remove the narrower one"),
+            ("spec.subjects", subjects_are_disjoint(), SUBJECTS_OVERLAP),
             ("spec", window_fits(), "duplicateWindow must not exceed limits.maxAge; shorten it or raise maxAge"),
         ],
         "Restore" => vec![(
