@@ -1,5 +1,6 @@
 //! `weir doctor`: gathers an observation of a Cluster, a directory of `weir up` or any brokers, and prints the diagnosis.
 
+mod alerts;
 mod bundle;
 mod cluster;
 mod local;
@@ -7,7 +8,6 @@ mod monitor;
 mod operator;
 mod pods;
 mod resources;
-mod safeguards;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

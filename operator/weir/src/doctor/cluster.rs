@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use anyhow::Context as _;
-use doctor::{CrashLoop, Resource, Unreachable};
+use doctor::{CrashLoop, Resource, Safeguards, Unreachable};
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::jiff::Timestamp;
@@ -13,7 +13,7 @@ use kube::{Api, Client, ResourceExt as _};
 
 use super::bundle::{of_broker, without_traces};
 use super::pods::{self, in_time};
-use super::{Evidence, Options, monitor, operator, resources, safeguards};
+use super::{Evidence, Options, alerts, monitor, operator, resources};
 use crate::kubernetes::{self, BROKER_PODS};
 
 const MONITOR_PORT: u16 = 8222;
@@ -38,11 +38,11 @@ pub async fn gather(options: &Options) -> anyhow::Result<Evidence> {
     ))
     .await?;
     let name = cluster.name_any();
-    let (brokers, (found, unseen), operator, safeguards) = tokio::join!(
+    let (brokers, listed, operator, alerts) = tokio::join!(
         brokers(options, &client, namespace, &name, cluster.spec.hibernated),
         resources::list(&client, namespace, &name),
         operator::examine(options, &client),
-        safeguards::find(&client, namespace, &name),
+        alerts::find(&client),
     );
     let mut evidence = brokers.unwrap_or_else(|error| {
         let mut evidence = Evidence::default();
@@ -53,7 +53,7 @@ pub async fn gather(options: &Options) -> anyhow::Result<Evidence> {
         evidence
     });
     if options.bundle.is_some() {
-        for namespace in BTreeSet::from_iter(found.iter().map(|it| &it.namespace)) {
+        for namespace in BTreeSet::from_iter(listed.resources.iter().map(|it| &it.namespace)) {
             evidence.attach(
                 format!("events/{namespace}.jsonl"),
                 resources::events(&client, namespace, &name).await,
@@ -62,7 +62,7 @@ pub async fn gather(options: &Options) -> anyhow::Result<Evidence> {
     }
     evidence.files.extend(operator.files);
     let observation = &mut evidence.observation;
-    for it in found {
+    for it in listed.resources {
         let age = it
             .unobserved_since
             .map(|since| Timestamp::now().duration_since(since).as_secs_f64());
@@ -74,12 +74,17 @@ pub async fn gather(options: &Options) -> anyhow::Result<Evidence> {
             status: it.status,
         });
     }
-    observation.safeguards = Some(safeguards);
+    observation.safeguards = Some(Safeguards {
+        namespace: namespace.to_owned(),
+        cluster: name,
+        schedules: listed.schedules,
+        alerts,
+    });
     observation.lacks_operator = operator.observation.lacks_operator;
     observation.unreconciled = operator.observation.unreconciled;
     observation.unseen.extend(operator.observation.unseen);
     observation.renews_credentials = !observation.lacks_operator;
-    observation.unseen.extend(unseen);
+    observation.unseen.extend(listed.unseen);
     Ok(evidence)
 }
 

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use k8s_openapi::api::core::v1::Event;
 use kube::api::ListParams;
 use kube::{Api, Client};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::pods::in_time;
 use crate::kubernetes::{self, Found, KINDS};
@@ -15,8 +15,16 @@ const FORBIDDEN: u16 = 403;
 /// The limit on each list of Events in a bundle.
 const EVENTS_MAX: u32 = 2000;
 
-/// The resources that belong to the Cluster, and the kinds that could not be listed.
-pub async fn list(client: &Client, namespace: &str, cluster: &str) -> (Vec<Found>, Vec<String>) {
+pub struct Listed {
+    /// The resources that belong to the Cluster.
+    pub resources: Vec<Found>,
+    /// The specs of the ScheduledBackups in the Cluster's namespace. `None` if they cannot be listed.
+    pub schedules: Option<Vec<Value>>,
+    /// Descriptions of what could not be listed.
+    pub unseen: Vec<String>,
+}
+
+pub async fn list(client: &Client, namespace: &str, cluster: &str) -> Listed {
     let lists = KINDS.into_iter().chain(["ScheduledBackup", "Backup"]).map(|kind| async move {
         match in_time(kubernetes::list(client, kind, None)).await {
             Err(error) if matches!(error.downcast_ref(), Some(kube::Error::Api(status)) if status.code == FORBIDDEN) => {
@@ -25,8 +33,10 @@ pub async fn list(client: &Client, namespace: &str, cluster: &str) -> (Vec<Found
             all => (kind, all, true),
         }
     });
-    let (mut resources, mut denied, mut unseen, mut sees_all) =
-        (Vec::new(), Vec::new(), Vec::new(), true);
+    let mut resources: Vec<Found> = Vec::new();
+    let mut denied = Vec::new();
+    let mut unseen = Vec::new();
+    let mut sees_all = true;
     for (kind, list, is_cluster_wide) in join_all(lists).await {
         sees_all &= is_cluster_wide;
         match list {
@@ -34,6 +44,11 @@ pub async fn list(client: &Client, namespace: &str, cluster: &str) -> (Vec<Found
             Err(_) => denied.push(kind),
         }
     }
+    // A schedule can name only a Cluster of its own namespace.
+    let schedules = (!denied.contains(&"ScheduledBackup")).then(|| {
+        let is_local = |it: &&Found| it.kind == "ScheduledBackup" && it.namespace == namespace;
+        Vec::from_iter(resources.iter().filter(is_local).map(|it| it.spec.clone()))
+    });
     let resources = without_settled_backups(resources);
     unseen.extend(
         (!denied.is_empty())
@@ -43,10 +58,11 @@ pub async fn list(client: &Client, namespace: &str, cluster: &str) -> (Vec<Found
         (!sees_all)
             .then(|| format!("resources outside namespace {namespace}, which you may not list")),
     );
-    (
-        of_cluster(&resources, &format!("{namespace}/{cluster}")),
+    Listed {
+        resources: of_cluster(&resources, &format!("{namespace}/{cluster}")),
+        schedules,
         unseen,
-    )
+    }
 }
 
 /// Keeps a Backup only if it is the last of its series to end, has failed, and has no schedule that reports that.

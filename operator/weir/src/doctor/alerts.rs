@@ -1,33 +1,16 @@
-//! Finds the backup schedules and the alert rules that a Cluster may have.
+//! Finds the alert rules that a Cluster may have.
 
-use doctor::{Alerts, Safeguards};
+use doctor::Alerts;
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams};
 use kube::{Api, Client};
 use serde_json::Value;
 
 use super::pods::in_time;
-use crate::kubernetes;
 
 const NOT_FOUND: u16 = 404;
 const METRIC_PREFIX: &str = "weir_";
 
-pub async fn find(client: &Client, namespace: &str, cluster: &str) -> Safeguards {
-    // A schedule can name only a Cluster of its own namespace.
-    let (schedules, alerts) = tokio::join!(
-        in_time(kubernetes::list(client, "ScheduledBackup", Some(namespace))),
-        alerts(client),
-    );
-    Safeguards {
-        namespace: namespace.to_owned(),
-        cluster: cluster.to_owned(),
-        schedules: schedules
-            .ok()
-            .map(|all| Vec::from_iter(all.into_iter().map(|it| it.spec))),
-        alerts,
-    }
-}
-
-async fn alerts(client: &Client) -> Alerts {
+pub async fn find(client: &Client) -> Alerts {
     let kind = GroupVersionKind::gvk("monitoring.coreos.com", "v1", "PrometheusRule");
     let api = Api::<DynamicObject>::all_with(client.clone(), &ApiResource::from_gvk(&kind));
     let listed = in_time(api.list(&ListParams::default())).await;
