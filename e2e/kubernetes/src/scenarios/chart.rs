@@ -122,6 +122,8 @@ pub async fn render(world: &World, image: &str, more: &[&str]) -> anyhow::Result
         SYSTEM,
         "--set",
         &values,
+        "--set",
+        super::install::ITS_SERVERS,
     ];
     helm(&[&template, more].concat()).await
 }

@@ -18,7 +18,7 @@ pub const SUBJECT: &str = "orders.e2e";
 /// The operator's rights end with these namespaces, until the scenario of the uninstall.
 const ITS_NAMESPACES: &str = "watchNamespaces={default,lab}";
 /// The servers that scenarios name in a `connection`.
-const ITS_SERVERS: &str = "secretPolicy.allowedServers={nats://sink.invalid,nats://nats.old.svc:4222,nats://main.converted.svc:4222}";
+pub const ITS_SERVERS: &str = "secretPolicy.allowedServers={nats://sink.invalid,nats://nats.old.svc:4222,nats://main.converted.svc:4222}";
 const ITS_ACCOUNT: &str = "--as=system:serviceaccount:weir-system:weir";
 
 pub async fn install(world: &mut World) -> anyhow::Result<Outcome> {
