@@ -256,7 +256,7 @@ reasons! {
         VolumeFull: "A broker's volume is full."
             => "Raise `storage.size`, or delete messages." in "on-call/troubleshooting.md#weirdiskfull";
         VolumesNotGrown: "A volume cannot be expanded."
-            => "Use a StorageClass that allows it, or revert `storage.size`." in "on-call/troubleshooting.md#weirdiskfull";
+            => "Remove the cause in the message, or revert `storage.size`." in "on-call/troubleshooting.md#weirdiskfull";
         ZoneUnknown: "The zone of a broker is unknown."
             => "Label its node." in "on-call/troubleshooting.md#weirstreamdependsonzone";
     }

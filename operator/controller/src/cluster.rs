@@ -451,7 +451,7 @@ impl Pass<'_> {
             actions.annotate_claim(&claim, &patch).await?;
         }
         let not_growing = actions.grow_claims(&changes.grow).await?;
-        Ok((changes.growing, not_growing))
+        Ok((changes.growing, not_growing.or(changes.failure)))
     }
 
     /// Makes servers reload their configuration. Returns those that need a restart instead.

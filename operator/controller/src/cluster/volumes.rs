@@ -15,6 +15,9 @@ use crate::names;
 /// How long the kubelet gets to grow a file system in use. It tries at a pod's next sync, within about 90 s.
 const ONLINE_RESIZE_MAX: SignedDuration = SignedDuration::from_mins(2);
 
+/// The conditions of a PVC that hold the last error of its storage driver.
+const RESIZE_ERRORS: [&str; 2] = ["ControllerResizeError", "NodeResizeError"];
+
 /// The changes to make to PVCs.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Changes {
@@ -25,6 +28,8 @@ pub struct Changes {
     pub owners: Vec<(String, Vec<OwnerReference>)>,
     /// The PVCs whose expansion was requested and has not finished.
     pub growing: Vec<String>,
+    /// Why the storage driver has failed to expand one of them.
+    pub failure: Option<String>,
 }
 
 /// A PVC that must be expanded.
@@ -102,6 +107,9 @@ pub fn changes(
             .zip(has)
             .is_some_and(|(requested_bytes, has)| requested_bytes > has)
         {
+            if let Some(error) = resize_error(claim) {
+                changes.failure = Some(format!("PVC {name} cannot be expanded: {error}"));
+            }
             changes.growing.push(match pending_resize(claim) {
                 Some(_) => {
                     format!("{name} (its file system may need a restart of broker {server})")
@@ -121,6 +129,13 @@ pub fn needs_restart(claim: &PersistentVolumeClaim, pod: &Pod, now: Timestamp) -
     times.is_some_and(|(since, created)| {
         created.0 < since.0 && now.duration_since(since.0) >= ONLINE_RESIZE_MAX
     })
+}
+
+fn resize_error(claim: &PersistentVolumeClaim) -> Option<&str> {
+    let mut conditions = claim.status.as_ref()?.conditions.iter().flatten();
+    let error =
+        conditions.find(|it| RESIZE_ERRORS.contains(&it.type_.as_str()) && it.status == "True")?;
+    Some(error.message.as_deref().unwrap_or(&error.type_))
 }
 
 fn pending_resize(claim: &PersistentVolumeClaim) -> Option<&PersistentVolumeClaimCondition> {
@@ -203,6 +218,22 @@ mod tests {
             let is_needed =
                 needs_restart(&claim.expect("a claim"), &pod.expect("a pod"), at(now_s));
             assert_eq!(is_needed, expected, "{status}, {created_s}, {now_s}");
+        }
+    }
+
+    #[test]
+    fn only_a_current_error_of_the_driver_is_a_failed_resize() {
+        for (type_, status, expected) in [
+            ("ControllerResizeError", "True", Some("over quota")),
+            ("NodeResizeError", "True", Some("over quota")),
+            ("NodeResizeError", "False", None),
+            ("FileSystemResizePending", "True", None),
+        ] {
+            let condition =
+                serde_json::json!({"type": type_, "status": status, "message": "over quota"});
+            let claim = serde_json::json!({"status": {"conditions": [condition]}});
+            let claim: PersistentVolumeClaim = serde_json::from_value(claim).expect("a claim");
+            assert_eq!(resize_error(&claim), expected, "{type_}, {status}");
         }
     }
 
