@@ -238,7 +238,7 @@ impl Reloader {
         if let (Some(certificates), Some(new)) = (&parts.monitoring, prepared.monitoring) {
             certificates.store(new);
         }
-        parts.hub.shared.set_websocket(prepared.websocket);
+        parts.hub.set_websocket(prepared.websocket);
         parts.hub.mqtt.set_options(prepared.mqtt);
         if let Some(cluster) = prepared.cluster {
             parts.hub.routes.reconfigure(cluster);

@@ -162,7 +162,7 @@ impl Shared {
     }
 
     /// Replaces the WebSocket options, except for the listen address. Live connections are not affected.
-    pub fn set_websocket(&self, websocket: Option<WebSocketOptions>) {
+    pub(crate) fn set_websocket(&self, websocket: Option<WebSocketOptions>) {
         self.websocket.store(websocket.map(Arc::new));
     }
 

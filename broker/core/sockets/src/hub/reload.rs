@@ -8,7 +8,7 @@ use wire::Error;
 use super::Hub;
 use crate::{
     close,
-    options::{Advertised, Limits},
+    options::{Advertised, Limits, WebSocketOptions},
 };
 
 impl Hub {
@@ -38,6 +38,18 @@ impl Hub {
         self.shared.advertised.store(Arc::new(advertised));
         self.routes.announce();
         self.clients.announce();
+    }
+
+    /// Replaces the options of the WebSocket listener, and announces a new address to the cluster, the clients and the
+    /// leafnodes.
+    pub fn set_websocket(&self, websocket: Option<WebSocketOptions>) {
+        let before = self.shared.own_websocket_urls();
+        self.shared.set_websocket(websocket);
+        if self.shared.own_websocket_urls() != before {
+            self.routes.announce();
+            self.clients.announce();
+            self.leaves.announce();
+        }
     }
 
     /// Checks the credentials of one account's clients again; see [`Hub::reauthenticate_all`].

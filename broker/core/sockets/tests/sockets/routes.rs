@@ -584,6 +584,22 @@ async fn clients_learn_where_the_other_servers_are() {
 }
 
 #[tokio::test]
+async fn peers_learn_of_a_reloaded_websocket_address() {
+    let a = Server::member("NA", &[]).await;
+    let b = Server::member("NB", &[&a]).await;
+    meshed(&[&a, &b]).await;
+    for address in ["one.example:443", "two.example:443"] {
+        let mut websocket = sockets::WebSocketOptions::default();
+        websocket.configured.advertise = Some(address.to_owned());
+        b.hub.set_websocket(Some(websocket));
+        eventually("the peer has the address", || {
+            a.hub.routes.websocket_urls() == [address]
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
 async fn a_peer_may_open_a_stream_of_its_own() {
     let a = Server::member("NA", &[]).await;
     let b = Server::member("NB", &[]).await;
