@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use crate::Duration;
 use crate::container::{PullPolicy, Resources};
 
-pub use expose::{Expose, IpFamilyPolicy, ServiceType, TrafficPolicy, host_of};
+pub use expose::{Expose, IpFamilyPolicy, PerBroker, ServiceType, TrafficPolicy, host_of};
 pub use links::{
     Gateway, GatewayRemote, GatewayTls, KeysFrom, LeafnodeListener, LeafnodeRemote,
     LinkCompression, LinkStatus, LinkType,
@@ -38,9 +38,10 @@ pub use settings::{
     LogLevel, Provider, RouteListener, ServerTags, WebSocketListener,
 };
 pub use status::{
-    AVAILABLE, CERTIFICATE_EXPIRING, CONFIG_APPLIED, CertificateStatus, ClusterStatus, Endpoints,
-    LINKS_CONNECTED, LISTENERS_ENCRYPTED, Member, QUORUM_HEALTHY, RESIZING, ROUTES_AUTHENTICATED,
-    RebalanceStatus, SAFE_TO_RESTART, SERVERS_APART, UPGRADING, UpdateStatus,
+    AVAILABLE, BrokerEndpoints, CERTIFICATE_EXPIRING, CONFIG_APPLIED, CertificateStatus,
+    ClusterStatus, Endpoints, LINKS_CONNECTED, LISTENERS_ENCRYPTED, Member, QUORUM_HEALTHY,
+    RESIZING, ROUTES_AUTHENTICATED, RebalanceStatus, SAFE_TO_RESTART, SERVERS_APART, UPGRADING,
+    UpdateStatus,
 };
 pub use tls::{
     ClientCa, ClientTls, ENABLE_TLS, IssuedCertificates, IssuerRef, KeyType, ROTATE_CA_ANNOTATION,
@@ -138,6 +139,12 @@ pub const REBALANCE_ANNOTATION: &str = "weir.dev/rebalance";
 #[x_kube(validation = Rule::new("self.replicas > 0 || size(self.pools) > 0").message(
     "a Cluster needs at least one broker: set replicas or pools; to stop all brokers and keep their data, set \
      hibernated: true"
+))]
+#[x_kube(validation = Rule::new(expose::PER_BROKER_IS_ADVERTISED).message(
+    "expose.perBroker applies only to the client and WebSocket listeners; remove it from the others"
+))]
+#[x_kube(validation = Rule::new(expose::PER_BROKER_IS_NOT_HIDDEN).message(
+    "expose.perBroker and noAdvertise are mutually exclusive; remove one of them"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterSpec {

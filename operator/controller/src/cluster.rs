@@ -15,6 +15,7 @@
 
 mod account_names;
 mod act;
+mod addresses;
 pub(crate) mod apply;
 mod archive_keys;
 mod attempt;

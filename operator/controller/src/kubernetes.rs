@@ -188,7 +188,7 @@ impl Kubernetes {
 impl State {
     /// The objects of a collection that match the query's label selector. Without a namespace, the path lists all.
     fn list(&self, path: &str, query: &str) -> Option<Value> {
-        const KINDS: [&str; 11] = [
+        const KINDS: [&str; 12] = [
             "clusters",
             "accounts",
             "users",
@@ -197,6 +197,7 @@ impl State {
             "objectstores",
             "consumers",
             "secrets",
+            "services",
             "statefulsets",
             "pods",
             "persistentvolumeclaims",

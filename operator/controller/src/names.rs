@@ -25,6 +25,10 @@ pub const SHARED_BY_LABEL: &str = "weir.dev/shared-by";
 /// The standard label with a node's zone.
 pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 pub const POOL_LABEL: &str = "weir.dev/pool";
+/// On the Service of a single broker, with the broker's name.
+pub const BROKER_LABEL: &str = "weir.dev/broker";
+/// Kubernetes gives each pod of a StatefulSet this label, with the pod's name.
+pub const POD_NAME_LABEL: &str = "statefulset.kubernetes.io/pod-name";
 pub const DEFAULT_POOL: &str = "default";
 /// On pods: the hash of the configuration to load, and when that was requested.
 /// Changing an annotation makes the kubelet refresh the pod's volumes at once.

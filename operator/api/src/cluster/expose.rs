@@ -18,6 +18,9 @@ use serde::{Deserialize, Serialize};
     "loadBalancerClass is immutable while type is LoadBalancer; set type: ClusterIP first, then LoadBalancer \
      with the new class"
 ))]
+#[x_kube(validation = Rule::new("self.type != 'ClusterIP' || !has(self.perBroker) || has(self.perBroker.advertise)").message(
+    "perBroker requires type LoadBalancer or NodePort, or perBroker.advertise"
+))]
 #[serde(rename_all = "camelCase")]
 pub struct Expose {
     /// Service type: `ClusterIP`, `NodePort` or `LoadBalancer`.
@@ -57,7 +60,51 @@ pub struct Expose {
         )
     )]
     pub advertise: Option<String>,
+    /// Adds a Service for each broker, whose address it advertises instead of `advertise`. Only for the client and
+    /// WebSocket listeners.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub per_broker: Option<PerBroker>,
 }
+
+/// A Service for each broker, with the settings of the shared one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct PerBroker {
+    /// Annotations that override the shared Service's. `{broker}` is the pod's name, and an empty value removes one.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 64))]
+    pub annotations: BTreeMap<String, String>,
+    /// Host and optional port, such as `{broker}.nats.example`. Default: the address of the load balancer or node.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        length(max = 200),
+        regex(
+            pattern = r"^([a-z0-9][-a-z0-9.]*)?[{]broker[}]([-a-z0-9.]*[a-z0-9])?(:[1-9][0-9]{0,4})?$"
+        )
+    )]
+    pub advertise: Option<String>,
+}
+
+impl PerBroker {
+    /// A template with the name of a broker filled in.
+    pub fn expand(template: &str, broker: &str) -> String {
+        template.replace("{broker}", broker)
+    }
+}
+
+/// Only the client and WebSocket listeners advertise an address for each broker.
+pub(super) const PER_BROKER_IS_ADVERTISED: &str = "\
+    !(has(self.gateway) && has(self.gateway.expose) && has(self.gateway.expose.perBroker)) && \
+    (!has(self.listeners) || \
+    !(has(self.listeners.mqtt) && has(self.listeners.mqtt.expose) && has(self.listeners.mqtt.expose.perBroker)) && \
+    !(has(self.listeners.leafnode) && has(self.listeners.leafnode.expose) && has(self.listeners.leafnode.expose.perBroker)))";
+
+/// `noAdvertise` hides the addresses of both of these listeners.
+pub(super) const PER_BROKER_IS_NOT_HIDDEN: &str = "\
+    !has(self.listeners) || !has(self.listeners.client) || !has(self.listeners.client.noAdvertise) || \
+    !self.listeners.client.noAdvertise || \
+    !(has(self.listeners.client.expose) && has(self.listeners.client.expose.perBroker)) && \
+    !(has(self.listeners.websocket) && has(self.listeners.websocket.expose) && has(self.listeners.websocket.expose.perBroker))";
 
 /// How a Service is reached.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -183,6 +230,46 @@ mod tests {
             "{expose: {type: LoadBalancer, loadBalancerClass: a/b, advertise: a.example}}",
         ] {
             cluster(client).validate_cel().expect(client);
+        }
+    }
+
+    #[test]
+    fn per_broker_is_accepted_only_where_it_is_advertised() {
+        let check = |spec: &str| {
+            let spec = spec.replace("EXPOSE", "expose: {type: LoadBalancer, perBroker: {}}");
+            let text = format!(
+                "{{apiVersion: weir.dev/v1, kind: Cluster, metadata: {{name: shop}}, spec: {spec}}}"
+            );
+            let cluster: Cluster = serde_yaml::from_str(&text).expect("a Cluster");
+            cluster
+                .validate_cel()
+                .map_err(|refused| refused.to_string())
+        };
+        for (spec, why) in [
+            ("{listeners: {mqtt: {EXPOSE}}}", "only to the client"),
+            ("{listeners: {leafnode: {EXPOSE}}}", "only to the client"),
+            ("{gateway: {EXPOSE}}", "only to the client"),
+            (
+                "{listeners: {client: {noAdvertise: true, EXPOSE}}}",
+                "noAdvertise",
+            ),
+            (
+                "{listeners: {client: {noAdvertise: true}, websocket: {EXPOSE}}}",
+                "noAdvertise",
+            ),
+            (
+                "{listeners: {client: {expose: {perBroker: {}}}}}",
+                "perBroker.advertise",
+            ),
+        ] {
+            let refused = check(spec).expect_err(spec);
+            assert!(refused.contains(why), "{refused}");
+        }
+        for spec in [
+            "{listeners: {client: {EXPOSE}, websocket: {EXPOSE}, mqtt: {expose: {}}}}",
+            "{listeners: {client: {expose: {perBroker: {advertise: '{broker}.example:443'}}}}}",
+        ] {
+            check(spec).expect(spec);
         }
     }
 

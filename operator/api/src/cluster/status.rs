@@ -216,6 +216,26 @@ pub struct Endpoints {
     /// Node port of the gateway listener, if it is exposed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gateway_node_port: Option<i32>,
+    /// Each broker's own addresses, if a listener has `expose.perBroker`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub brokers: Vec<BrokerEndpoints>,
+}
+
+/// Where to connect to one broker from outside Kubernetes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct BrokerEndpoints {
+    /// Name of the broker and its pod.
+    pub name: String,
+    /// Host and port of its client listener.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client: Option<String>,
+    /// Host and port of its WebSocket listener.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub websocket: Option<String>,
+    /// Why an address is missing, or why its Service cannot be applied.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
 }
 
 /// Progress of a rebalance.

@@ -53,7 +53,7 @@ pub struct ClientTls {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issuer_ref: Option<IssuerRef>,
     /// Additional DNS names for the certificate, such as `nats.example`. Requires `issuerRef` or `managed`.
-    /// `expose.advertise` and the load balancer addresses are always included.
+    /// Advertised addresses and those of load balancers are always included.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(
         length(max = 32),

@@ -2,6 +2,8 @@
 //!
 //! It uses server-side apply with one field manager. An object that is already in its desired state is not written again.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::{Secret, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
@@ -17,6 +19,7 @@ use super::issue::{Certificate, Issuance};
 use super::validate::ValidCluster;
 use crate::context::MANAGER;
 use crate::difference::{APPLIED_ANNOTATION, hash, needs_update};
+use crate::explain::chain;
 use crate::names;
 
 /// The applied objects that later steps need, as the API server returned them.
@@ -27,6 +30,8 @@ pub struct Applied {
     pub mqtt_service: Option<Service>,
     pub leafnode_service: Option<Service>,
     pub gateway_service: Option<Service>,
+    /// Why Services of single brokers could not be applied, by their name.
+    pub failed_services: BTreeMap<String, String>,
     /// A message for each object that was restored after a change or deletion outside the operator.
     pub repaired: Vec<String>,
 }
@@ -97,6 +102,7 @@ pub async fn apply(
         leafnode_service,
         gateway_service,
         servers_service,
+        broker_services,
         disruption_budget,
         network_policy,
         stateful_sets,
@@ -132,6 +138,9 @@ pub async fn apply(
         .await?;
     let gateway_service = to.service(gateway_service, names::gateway_service).await?;
     to.ensure::<Service>(servers_service).await?;
+    // A Service that is created during a scale-up is not reported as a repair.
+    let of_brokers = Target::new(client, cluster, mode).broker_services(broker_services);
+    let failed_services = Box::pin(of_brokers).await?;
     match disruption_budget {
         Some(budget) => drop(to.ensure(budget).await?),
         None => to.remove::<PodDisruptionBudget>(&cluster.name).await?,
@@ -154,6 +163,7 @@ pub async fn apply(
         mqtt_service,
         leafnode_service,
         gateway_service,
+        failed_services,
         repaired: to.repaired,
     })
 }
@@ -243,6 +253,31 @@ impl<'a> Target<'a> {
                 .await
                 .map(|()| None),
         }
+    }
+
+    /// Applies the Services of single brokers, and deletes the others. Returns why some could not be applied.
+    ///
+    /// A dry run cannot show that all of them fit into a quota, so a later failure must not stop the care of the brokers.
+    async fn broker_services(
+        mut self,
+        desired: Vec<Service>,
+    ) -> Result<BTreeMap<String, String>, Error> {
+        for name in self.cluster.assigned.services.keys() {
+            if desired.iter().all(|service| service.name_any() != *name) {
+                self.remove::<Service>(name).await?;
+            }
+        }
+        let mut failed = BTreeMap::new();
+        for service in desired {
+            let name = service.name_any();
+            if let Err(error) = self.ensure(service).await {
+                if self.mode == Mode::DryRun {
+                    return Err(error);
+                }
+                failed.insert(name, chain(&error));
+            }
+        }
+        Ok(failed)
     }
 
     /// Deletes an object that must not exist, if the Cluster owns it.

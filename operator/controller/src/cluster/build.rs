@@ -46,6 +46,8 @@ pub struct Objects {
     pub leafnode_service: Option<Service>,
     pub gateway_service: Option<Service>,
     pub servers_service: Service,
+    /// The Services of single brokers. No others may exist.
+    pub broker_services: Vec<Service>,
     pub disruption_budget: Option<PodDisruptionBudget>,
     pub network_policy: Option<NetworkPolicy>,
     pub stateful_sets: Vec<StatefulSet>,
@@ -89,6 +91,7 @@ pub fn build(cluster: &ValidCluster, sizes: &Sizes, route_tls: &RouteTls) -> Bui
             leafnode_service: services::leafnode(served),
             gateway_service: services::gateway(served),
             servers_service: services::servers(cluster),
+            broker_services: services::of_brokers(served, sizes),
             disruption_budget: budget
                 .enabled
                 .then(|| disruption_budget::disruption_budget(cluster)),

@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::Account;
 use api::cluster::Cluster;
 use k8s_openapi::api::apps::v1::StatefulSet;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret, Service};
 use kube::api::ListParams;
 use kube::core::DeserializeGuard;
 use kube::{Api, Client, ResourceExt};
 use reconcile::{Bootstrap, Entry, Environment, KeyStore, Roots, RootsError};
 
+use super::addresses::Assigned;
 use super::archive_keys::ArchiveKeys;
 use super::certificates::{self, Certificates, Listener, TlsSecret};
 use super::issue::{Certificate, Issuance};
@@ -58,6 +59,7 @@ pub struct Found {
     pub node_labels: BTreeMap<String, BTreeMap<String, String>>,
     /// The servers' nodes that are not ready or were deleted.
     pub down_nodes: BTreeSet<String>,
+    pub assigned: Assigned,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -106,6 +108,11 @@ pub async fn dereference(cluster: &Cluster, context: &Context) -> Result<Found, 
     let used = super::nodes::read(cluster, client, nodes.values().collect()).await?;
     let (tls, kept_tls) = certificates(cluster, client, &namespace).await?;
     let config = owned_secret(cluster, client, &names::config_secret(&name)).await?;
+    let assigned = Assigned {
+        services: broker_services(cluster, client, &namespace).await?,
+        nodes: used.addresses,
+        pods: pods.iter().map(ResourceExt::name_any).collect(),
+    };
     Ok(Found {
         tls,
         kept_tls,
@@ -137,6 +144,7 @@ pub async fn dereference(cluster: &Cluster, context: &Context) -> Result<Found, 
         nodes,
         node_labels: used.labels,
         down_nodes: used.down,
+        assigned,
         roots,
         bootstrap,
     })
@@ -148,6 +156,21 @@ pub async fn pods(cluster: &Cluster, client: &Client) -> Result<BTreeMap<String,
     Ok(by_name(
         list(client, &namespace, &labelled(cluster), "Pods").await?,
     ))
+}
+
+/// The Services of single brokers that the Cluster owns, by name.
+async fn broker_services(
+    cluster: &Cluster,
+    client: &Client,
+    namespace: &str,
+) -> Result<BTreeMap<String, Service>, Error> {
+    let name = cluster.name_any();
+    let uid = cluster.uid().unwrap_or_default();
+    let selector = format!("{}={name},{}", names::CLUSTER_LABEL, names::BROKER_LABEL);
+    let params = ListParams::default().labels(&selector);
+    let mut services: Vec<Service> = list(client, namespace, &params, "Services").await?;
+    services.retain(|service| names::is_owned(&service.metadata, &name, &uid));
+    Ok(by_name(services))
 }
 
 fn labelled(cluster: &Cluster) -> ListParams {

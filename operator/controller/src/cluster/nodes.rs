@@ -1,4 +1,4 @@
-//! The nodes that brokers run on: their labels, and whether they are down.
+//! The nodes that brokers run on: their labels and addresses, and whether they are down.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,6 +6,7 @@ use api::cluster::Cluster;
 use k8s_openapi::api::core::v1::Node;
 use kube::{Api, Client};
 
+use super::addresses;
 use super::dereference::Error;
 use crate::names;
 
@@ -13,6 +14,8 @@ use crate::names;
 #[derive(Debug, Default)]
 pub struct Nodes {
     pub labels: BTreeMap<String, BTreeMap<String, String>>,
+    /// The IP addresses at which clients outside Kubernetes reach the nodes.
+    pub addresses: BTreeMap<String, String>,
     /// The nodes that are not ready or were deleted.
     pub down: BTreeSet<String>,
 }
@@ -20,7 +23,8 @@ pub struct Nodes {
 /// Reads the nodes with these names.
 ///
 /// # Errors
-/// If they cannot be read and `serverTags` needs their labels. Otherwise a failure is ignored.
+/// If they cannot be read and `serverTags` needs their labels, or if a passing failure would withdraw a broker's address.
+/// Otherwise a failure is ignored.
 pub async fn read(
     cluster: &Cluster,
     client: &Client,
@@ -28,6 +32,7 @@ pub async fn read(
 ) -> Result<Nodes, Error> {
     let tags = cluster.spec.server_tags.as_ref();
     let needs_labels = tags.is_some_and(|tags| !tags.from_node_labels.is_empty());
+    let needs_addresses = addresses::needs_nodes(&cluster.spec);
     let api: Api<Node> = Api::all(client.clone());
     let mut nodes = Nodes::default();
     for name in names {
@@ -36,9 +41,11 @@ pub async fn read(
                 if !node.as_ref().is_some_and(is_ready) {
                     nodes.down.insert(name.clone());
                 }
+                let address = node.as_ref().and_then(address);
+                nodes.addresses.extend(address.map(|it| (name.clone(), it)));
                 node.map(|node| node.metadata.labels.unwrap_or_default())
             }
-            Err(source) if needs_labels => {
+            Err(source) if needs_labels || needs_addresses && !is_forbidden(&source) => {
                 let what = format!("Node {name}");
                 return Err(Error::Read { what, source });
             }
@@ -51,6 +58,18 @@ pub async fn read(
         nodes.labels.extend(labels.map(|it| (name.clone(), it)));
     }
     Ok(nodes)
+}
+
+fn is_forbidden(error: &kube::Error) -> bool {
+    matches!(error, kube::Error::Api(status) if status.code == 403)
+}
+
+/// A node's external IP address, or else its internal one.
+fn address(node: &Node) -> Option<String> {
+    let all = node.status.as_ref()?.addresses.as_ref()?;
+    let of_type = |type_: &str| all.iter().find(|it| it.type_ == type_);
+    let found = of_type("ExternalIP").or_else(|| of_type("InternalIP"))?;
+    Some(found.address.clone())
 }
 
 fn is_ready(node: &Node) -> bool {
@@ -72,6 +91,18 @@ mod tests {
 
     use super::*;
     use crate::kubernetes::Kubernetes;
+
+    #[test]
+    fn an_external_address_is_preferred() {
+        let of = |types: &[&str]| {
+            let all = types.iter().map(|it| json!({"type": it, "address": it}));
+            let node = json!({"status": {"addresses": Vec::from_iter(all)}});
+            address(&serde_json::from_value(node).unwrap())
+        };
+        assert_eq!(of(&["InternalIP", "ExternalIP"]).unwrap(), "ExternalIP");
+        assert_eq!(of(&["Hostname", "InternalIP"]).unwrap(), "InternalIP");
+        assert_eq!(of(&["Hostname"]), None);
+    }
 
     #[tokio::test]
     async fn silent_and_deleted_nodes_are_down_and_keep_their_zone() {

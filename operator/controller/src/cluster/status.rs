@@ -143,6 +143,7 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
         members: members::members(&before.members, situation),
         endpoints: Some(endpoints::endpoints(
             &valid.served(),
+            &situation.plan.sizes,
             situation.applied,
             situation.observed,
         )),

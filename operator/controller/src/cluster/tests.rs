@@ -1,5 +1,6 @@
 //! Reconciles the Cluster of an earlier release against an in-memory API server. Its broker does not respond.
 
+mod addresses;
 mod model;
 
 use serde_json::{Value, json};

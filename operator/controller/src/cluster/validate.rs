@@ -13,6 +13,7 @@ use k8s_openapi::jiff::Timestamp;
 use kube::{Resource, ResourceExt};
 use reconcile::Bootstrap;
 
+use super::addresses::Assigned;
 use super::archive_keys::ArchiveKeys;
 use super::certificates::{self, Certificates, Listener, Sources};
 use super::dereference::Found;
@@ -69,6 +70,8 @@ pub struct ValidCluster {
     pub spec: ClusterSpec,
     /// The endpoints from the previous status.
     pub endpoints: Endpoints,
+    /// What the addresses of single brokers follow from.
+    pub assigned: Assigned,
     /// The state of a forced recovery, from the stored status.
     pub recovery: super::recovery::State,
     /// The default of `listeners.mqtt.waitForStreams`.
@@ -245,6 +248,7 @@ pub fn validate(
         endpoints: status
             .and_then(|status| status.endpoints.clone())
             .unwrap_or_default(),
+        assigned: found.assigned.clone(),
         recovery: super::recovery::State::of(status),
         mqtt_waits_by_default: status.is_some_and(|it| it.mqtt_waits_by_default),
         nodes: found.nodes.clone(),

@@ -176,7 +176,7 @@ fn has_lost_access(error: &watcher::Error) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use k8s_openapi::api::core::v1::Service;
+    use k8s_openapi::api::core::v1::ConfigMap;
 
     use super::*;
     use crate::kubernetes::Kubernetes;
@@ -203,12 +203,12 @@ mod tests {
         );
         let context = Arc::new(kubernetes.context());
         for namespace in ["closed", "gone"] {
-            // The fake API server refuses to list Services.
-            let api = Api::<Service>::namespaced(kubernetes.client(), namespace);
-            tokio::spawn(coverage.watch(&context, api, "Service").count());
+            // The fake API server refuses to list ConfigMaps.
+            let api = Api::<ConfigMap>::namespaced(kubernetes.client(), namespace);
+            tokio::spawn(coverage.watch(&context, api, "ConfigMap").count());
         }
         coverage.settled().await;
-        assert!(!coverage.covers("closed", "Service") && coverage.covers("gone", "Service"));
+        assert!(!coverage.covers("closed", "ConfigMap") && coverage.covers("gone", "ConfigMap"));
         let metrics = String::from_utf8(context.metrics.render().unwrap()).unwrap();
         assert!(metrics.contains(r#"{cause="unreadable",watched_namespace="closed"} 1"#));
     }

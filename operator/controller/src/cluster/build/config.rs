@@ -3,13 +3,14 @@
 //! Each server has its own complete file. A hash of the file and of the certificates that it names is in the server's metadata,
 //! so a running server reports which configuration it has loaded.
 
+mod advertisement;
 mod kept;
 mod links;
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
-use api::cluster::{Cipher, ClientTls, Expose, Listeners, LogLevel, ServiceType};
+use api::cluster::{Cipher, ClientTls, Expose, LogLevel};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use settings::monitor_login::{METADATA_KEY, digest};
@@ -25,6 +26,7 @@ use super::super::validate::{ValidCluster, ValidPool};
 use super::{Sizes, metadata, servers};
 use crate::cluster::default_tls;
 use crate::names;
+use advertisement::Advertisement;
 
 /// Hashes are short, because users compare them too. 64 bits suffice to distinguish all versions.
 const HASH_BYTES: usize = 8;
@@ -195,12 +197,8 @@ fn write(
     writeln!(out, "listen: \"0.0.0.0:{}\"", names::CLIENT_PORT)?;
     writeln!(out, "http: \"0.0.0.0:{}\"", names::MONITOR_PORT)?;
     let host = names::server_host(&cluster.name, &cluster.namespace, server);
-    let own = advertised(
-        spec.listeners.client.expose.as_ref(),
-        &host,
-        names::CLIENT_PORT,
-    );
-    writeln!(out, "client_advertise: {}", quoted(&own))?;
+    let own = Advertisement::of(cluster, server, &host);
+    writeln!(out, "client_advertise: {}", quoted(&own.client))?;
     match spec.log_level {
         LogLevel::Info => {}
         LogLevel::Debug => writeln!(out, "debug: true")?,
@@ -216,7 +214,7 @@ fn write(
         let certificates = client_certificates(tls, names::CLIENT_TLS_PATH);
         write_tls(out, "", certificates, more.take(&["tls"]))?;
     }
-    write_websocket(out, cluster, &host, &mut more)?;
+    write_websocket(out, cluster, &own.websocket, &mut more)?;
     write_mqtt(out, cluster, &mut more)?;
     links::write_leafnodes(out, cluster, &mut more)?;
     links::write_gateway(out, cluster, &host, &mut more)?;
@@ -225,7 +223,7 @@ fn write(
     writeln!(out, "  name: {}", quoted(&cluster.name))?;
     writeln!(out, "  listen: \"0.0.0.0:{}\"", names::CLUSTER_PORT)?;
     writeln!(out, "  routes: [{}]", routes.join(", "))?;
-    if hides_addresses(&spec.listeners) {
+    if own.is_hidden {
         writeln!(out, "  no_advertise: true")?;
     }
     let mut tls_options = more.take(&["cluster", "tls"]);
@@ -239,18 +237,6 @@ fn write(
     write_more(out, "  ", more.take(&["cluster"]))?;
     writeln!(out, "}}")?;
     write_more(out, "", more.take(&[]))
-}
-
-/// Whether servers hide the other servers' addresses from clients.
-/// Unless `advertise` is set, those addresses are internal to Kubernetes, and clients outside cannot use them.
-fn hides_addresses(listeners: &Listeners) -> bool {
-    let websocket = listeners.websocket.as_ref();
-    let websocket = websocket.and_then(|websocket| websocket.expose.as_ref());
-    let exposed: Vec<&Expose> = listeners.client.expose.iter().chain(websocket).collect();
-    let is_outside = |expose: &&Expose| expose.type_ != ServiceType::ClusterIP;
-    let has_address = |expose: &&Expose| expose.advertise.is_some();
-    listeners.client.no_advertise
-        || exposed.iter().any(is_outside) && !exposed.iter().any(has_address)
 }
 
 fn write_more(out: &mut String, indent: &str, options: Vec<String>) -> fmt::Result {
@@ -306,7 +292,7 @@ fn write_limits(out: &mut String, cluster: &ValidCluster) -> fmt::Result {
 fn write_websocket(
     out: &mut String,
     cluster: &ValidCluster,
-    host: &str,
+    address: &str,
     more: &mut Overrides,
 ) -> fmt::Result {
     let Some(websocket) = &cluster.spec.listeners.websocket else {
@@ -315,8 +301,7 @@ fn write_websocket(
     let port = names::WEBSOCKET_PORT;
     writeln!(out, "websocket {{")?;
     writeln!(out, "  listen: \"0.0.0.0:{port}\"")?;
-    let own = advertised(websocket.expose.as_ref(), host, port);
-    writeln!(out, "  advertise: {}", quoted(&own))?;
+    writeln!(out, "  advertise: {}", quoted(address))?;
     match &websocket.tls {
         Some(tls) => {
             let certificates = client_certificates(tls, names::WEBSOCKET_TLS_PATH);

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use api::cluster::{Expose, KeyType, host_of};
 
+use super::super::addresses;
 use super::super::certificates::Listener;
 use super::super::issue::{Certificate, CertificateSpec, PrivateKey};
 use super::super::validate::ValidCluster;
@@ -126,6 +127,7 @@ pub fn hosts(cluster: &ValidCluster, listener: Listener) -> BTreeSet<String> {
     inside
         .into_iter()
         .chain(outside)
+        .chain(addresses::hosts(&cluster.served(), listener))
         .chain(configured)
         .collect()
 }

@@ -1,12 +1,16 @@
-//! One Service for clients, one each for the WebSocket, MQTT, leafnode and gateway listeners that need their own, and one
-//! that gives each server a name.
+//! One Service for clients, one each for the WebSocket, MQTT, leafnode and gateway listeners that need their own, one
+//! that gives each server a name, and those of single brokers.
 
-use api::cluster::{Expose, ServiceType, TrafficPolicy};
+use std::collections::BTreeSet;
+
+use api::cluster::{Expose, PerBroker, ServiceType, TrafficPolicy};
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
+use super::super::addresses::Exposure;
+use super::super::certificates::Listener;
 use super::super::validate::ValidCluster;
-use super::{Objects, metadata};
+use super::{Objects, Sizes, metadata};
 use crate::names;
 
 impl Objects {
@@ -16,7 +20,8 @@ impl Objects {
         let services = others
             .into_iter()
             .flatten()
-            .chain([&mut self.client_service]);
+            .chain([&mut self.client_service])
+            .chain(&mut self.broker_services);
         for spec in services.filter_map(|service| service.spec.as_mut()) {
             spec.publish_not_ready_addresses = Some(true);
         }
@@ -40,6 +45,51 @@ pub fn websocket(cluster: &ValidCluster) -> Option<Service> {
     let ports = vec![port("websocket", names::WEBSOCKET_PORT)];
     let name = names::websocket_service(&cluster.name);
     Some(exposed(cluster, &name, ports, expose))
+}
+
+/// The Services of single brokers. A broker that leaves keeps its own until its pod is gone.
+pub fn of_brokers(cluster: &ValidCluster, sizes: &Sizes) -> Vec<Service> {
+    let members = super::servers(cluster, sizes).into_iter();
+    let mut brokers: BTreeSet<String> = members.map(|(_, broker)| broker).collect();
+    brokers.extend(cluster.assigned.pods.iter().cloned());
+    let mut services = Vec::new();
+    for (listener, shared) in [
+        (Listener::Client, Some(client(cluster))),
+        (Listener::WebSocket, websocket(cluster)),
+    ] {
+        if let Some((exposure, shared)) = Exposure::of(&cluster.spec, listener).zip(shared) {
+            let own = brokers.iter();
+            services.extend(own.map(|broker| of_broker(cluster, exposure, &shared, broker)));
+        }
+    }
+    services
+}
+
+/// A copy of the shared Service that selects one broker. It inherits the annotations, because they may be all that keeps a load
+/// balancer off the internet.
+fn of_broker(
+    cluster: &ValidCluster,
+    exposure: Exposure<'_>,
+    shared: &Service,
+    broker: &str,
+) -> Service {
+    let mut annotations = exposure.expose.annotations.clone();
+    for (key, template) in &exposure.per_broker.annotations {
+        if template.is_empty() {
+            annotations.remove(key);
+        } else {
+            annotations.insert(key.clone(), PerBroker::expand(template, broker));
+        }
+    }
+    let mut service = shared.clone();
+    service.metadata.name = Some(exposure.service(&cluster.name, broker));
+    service.metadata.annotations = (!annotations.is_empty()).then_some(annotations);
+    let labels = service.metadata.labels.get_or_insert_default();
+    labels.insert(names::BROKER_LABEL.to_owned(), broker.to_owned());
+    let spec = service.spec.get_or_insert_default();
+    let selector = spec.selector.get_or_insert_default();
+    selector.insert(names::POD_NAME_LABEL.to_owned(), broker.to_owned());
+    service
 }
 
 /// The leafnode Service. It is separate from the client Service, so that exposing one does not expose the other.

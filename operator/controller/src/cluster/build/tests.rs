@@ -90,6 +90,7 @@ pub fn found() -> Found {
         nodes: BTreeMap::new(),
         node_labels: BTreeMap::new(),
         down_nodes: Default::default(),
+        assigned: Default::default(),
     }
 }
 

@@ -57,6 +57,7 @@ fn cluster(replicas: u16) -> ValidCluster {
         leftover: Vec::new(),
         spec: Default::default(),
         endpoints: Default::default(),
+        assigned: Default::default(),
         nodes: BTreeMap::new(),
         node_labels: BTreeMap::new(),
     }

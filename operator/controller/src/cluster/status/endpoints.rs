@@ -1,16 +1,23 @@
 //! The endpoints in a Cluster's status.
 
-use api::cluster::Endpoints;
+use api::cluster::{BrokerEndpoints, Endpoints};
 use k8s_openapi::api::core::v1::Service;
 use kube::ResourceExt;
 
+use super::super::addresses::{Exposure, load_balancer_hosts, node_port};
 use super::super::apply::Applied;
+use super::super::build::{self, Sizes};
 use super::super::certificates::Listener;
 use super::super::observe::Observed;
 use super::super::validate::ValidCluster;
 use crate::names;
 
-pub fn endpoints(valid: &ValidCluster, applied: &Applied, observed: &Observed) -> Endpoints {
+pub fn endpoints(
+    valid: &ValidCluster,
+    sizes: &Sizes,
+    applied: &Applied,
+    observed: &Observed,
+) -> Endpoints {
     let websocket = valid.websocket_url();
     let of_websocket = match valid.has_websocket_service() {
         true => applied.websocket_service.as_ref(),
@@ -65,7 +72,35 @@ pub fn endpoints(valid: &ValidCluster, applied: &Applied, observed: &Observed) -
         gateway,
         gateway_external,
         gateway_node_port,
+        brokers: build::servers(valid, sizes)
+            .into_iter()
+            .filter_map(|(_, name)| broker(valid, applied, name))
+            .collect(),
     }
+}
+
+/// A broker's own addresses. `None` unless a listener has `expose.perBroker`.
+fn broker(valid: &ValidCluster, applied: &Applied, name: String) -> Option<BrokerEndpoints> {
+    let mut problem: Option<String> = None;
+    let mut address = |listener: Listener| {
+        let exposure = Exposure::of(&valid.spec, listener)?;
+        let address = exposure.address(valid, &name);
+        let failure = applied
+            .failed_services
+            .get(&exposure.service(&valid.name, &name));
+        let pending = address.as_ref().err().map(ToString::to_string);
+        problem = problem.take().or(failure.cloned()).or(pending);
+        address.ok()
+    };
+    let client = address(Listener::Client);
+    let websocket = address(Listener::WebSocket);
+    let is_exposed = client.is_some() || websocket.is_some() || problem.is_some();
+    is_exposed.then_some(BrokerEndpoints {
+        name,
+        client,
+        websocket,
+        problem,
+    })
 }
 
 /// The URL for the operator and for Users' Secrets. When the spec turns TLS on or off, the URL changes only once a broker has
@@ -81,30 +116,10 @@ fn client_url(valid: &ValidCluster, observed: &Observed) -> String {
 
 /// The URLs of a load balancer, sorted.
 fn external(service: Option<&Service>, url: impl Fn(&str) -> String) -> Vec<String> {
-    let status = service.and_then(|service| service.status.as_ref()?.load_balancer.as_ref());
-    let ingress = status.and_then(|status| status.ingress.as_ref());
-    let hosts = ingress.into_iter().flatten().filter_map(|one| {
-        let name = one.hostname.clone().filter(|name| !name.is_empty());
-        name.or_else(|| one.ip.as_deref().map(bracketed))
-    });
-    let mut urls: Vec<String> = hosts.map(|host| url(&host)).collect();
+    let hosts = load_balancer_hosts(service);
+    let mut urls: Vec<String> = hosts.iter().map(|host| url(host)).collect();
     urls.sort_unstable();
-    urls.dedup();
     urls
-}
-
-/// Puts an IPv6 address in brackets, as URLs require.
-fn bracketed(address: &str) -> String {
-    match address.contains(':') {
-        true => format!("[{address}]"),
-        false => address.to_owned(),
-    }
-}
-
-fn node_port(service: Option<&Service>, port: i32) -> Option<i32> {
-    let ports = service?.spec.as_ref()?.ports.iter().flatten();
-    let mut ports = ports.filter(|found| found.port == port);
-    ports.next()?.node_port.filter(|port| *port != 0)
 }
 
 #[cfg(test)]
@@ -118,7 +133,7 @@ mod tests {
     use serde_json::json;
 
     fn endpoints(valid: &ValidCluster, applied: &Applied) -> Endpoints {
-        super::endpoints(valid, applied, &Observed::default())
+        super::endpoints(valid, &Sizes::new(), applied, &Observed::default())
     }
 
     #[test]
@@ -179,6 +194,7 @@ mod tests {
             websocket_service: websocket.map(|service| with_status(service, ingress)),
             leafnode_service: None,
             gateway_service: None,
+            failed_services: Default::default(),
             repaired: Vec::new(),
         }
     }

@@ -10,11 +10,12 @@ const METADATA: &str = "server_metadata ";
 const LOGINS: &str = "logins: ";
 const TRUST: &str = "resolver_preload ";
 const PINS: &str = ", pinned_certs: ";
+const HIDDEN: &str = "  no_advertise: ";
 const REMOTES_START: &str = "  remotes: [";
 const REMOTES_END: &str = "  ]";
 const REMOTE_END: &str = "    }";
 
-/// The text `stored` with the credentials, the membership and the recovery of `desired`. It has no metadata.
+/// The text `stored` with the credentials, the membership, the addresses and the recovery of `desired`. It has no metadata.
 pub fn refresh(stored: &str, desired: &str) -> String {
     let lines = stored.lines().filter(|line| !line.starts_with(METADATA));
     let mut text = Text(lines.map(str::to_owned).collect());
@@ -37,6 +38,7 @@ pub fn refresh(stored: &str, desired: &str) -> String {
     }
     let logins = logins(&text, &desired);
     text.set(LOGINS, logins.as_deref(), TRUST);
+    text.take_addresses(&desired);
     text.take_pins(&desired);
     text.take_remotes(&desired);
     text.0.join("\n") + "\n"
@@ -91,6 +93,22 @@ impl Text {
         let is_tls = |line: &&String| line.starts_with("tls {") || line.starts_with("  tls {");
         let lines = self.0.iter().filter(is_tls);
         lines.filter(|line| !line.contains(PINS)).collect()
+    }
+
+    /// Services do not wait for a restart, so neither does what a broker advertises to clients.
+    fn take_addresses(&mut self, desired: &Text) {
+        self.replace("client_advertise: ", desired.line("client_advertise: "));
+        self.set(HIDDEN, desired.line(HIDDEN), "  routes: ");
+        if let Some((own, theirs)) = self.websocket_address().zip(desired.websocket_address()) {
+            self.0[own].clone_from(&desired.0[theirs]);
+        }
+    }
+
+    /// The line of the WebSocket listener's address. Leafnodes and gateways have a statement of the same name.
+    fn websocket_address(&self) -> Option<usize> {
+        let start = self.position("websocket {")?;
+        let mut lines = self.0[start..].iter();
+        Some(start + lines.position(|line| line.starts_with("  advertise: "))?)
     }
 
     /// The pins are the last of the routes' TLS options.
@@ -153,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn membership_and_recovery_follow_and_other_options_stay() {
+    fn membership_addresses_and_recovery_follow_and_other_options_stay() {
         let mut stored = valid("minimal");
         let mut desired = valid("everything");
         let text = |cluster: &crate::cluster::validate::ValidCluster| {
@@ -170,7 +188,20 @@ mod tests {
             config_digest: Default::default(),
             ..crate::cluster::overrides::read(text).expect("it is valid")
         };
-        assert_eq!(read(&refreshed), read(&pinned(text(&stored))));
+        let mut expected = read(&pinned(text(&stored)));
+        expected.client_advertise = Some("shop-0.shop-servers.sales.svc:4222".to_owned());
+        expected.cluster.no_advertise = true;
+        assert_eq!(read(&refreshed), expected);
+    }
+
+    #[test]
+    fn the_websocket_address_follows_and_the_gateway_address_stays() {
+        let text = |websocket: &str, gateway: &str| {
+            format!(
+                "websocket {{\n  advertise: {websocket}\n}}\ngateway {{\n  advertise: {gateway}\n}}\n"
+            )
+        };
+        assert_eq!(refresh(&text("a", "b"), &text("c", "d")), text("c", "b"));
     }
 
     #[test]

@@ -130,6 +130,7 @@ impl World {
             mqtt_service: None,
             leafnode_service: None,
             gateway_service: None,
+            failed_services: Default::default(),
             repaired: Vec::new(),
         };
         let situation = Situation {
