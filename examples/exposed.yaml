@@ -1,11 +1,12 @@
-# A cluster exposed to clients outside Kubernetes through a load balancer. Its certificate includes the external address.
+# A cluster exposed to clients outside Kubernetes through load balancers. Clients first connect to
+# nats.example.com, and learn there the address of each broker.
 #
 # Before applying, replace example.com with your domain. Browsers do not know the Cluster's own CA, so replace `internal`
 # with a cert-manager issuer that they trust. It must also sign in-cluster DNS names, so use a CA or Vault issuer. Without
 # cert-manager, use `secretName` instead of `issuerRef`, as in examples/secure.yaml.
 #
 #   kubectl apply -f examples/exposed.yaml
-#   kubectl get cluster.weir.dev exposed -o jsonpath={.status.endpoints}       # the load balancer's address
+#   kubectl get cluster.weir.dev exposed -o jsonpath={.status.endpoints}       # the load balancers' addresses
 #
 # Connect from outside Kubernetes:
 #
@@ -25,7 +26,7 @@ spec:
       expose:
         # Use NodePort where no load balancer is available.
         type: LoadBalancer
-        # The address that brokers advertise. Without it they advertise none, and clients reconnect through the load balancer.
+        # The shared Service's name, which the certificate then includes.
         advertise: nats.example.com
         # Service annotations, here for external-dns to create the DNS record.
         annotations:
@@ -33,6 +34,12 @@ spec:
         # Allowed client CIDRs. Omit to accept any address; credentials are still required.
         loadBalancerSourceRanges:
         - 203.0.113.0/24
+        # One more load balancer for each broker. Without this, clients reconnect through the shared one.
+        perBroker:
+          # Without it, a broker advertises its load balancer's address.
+          advertise: "{broker}.nats.example.com"
+          annotations:
+            external-dns.alpha.kubernetes.io/hostname: "{broker}.nats.example.com"
     # For browsers, at wss://nats.example.com:8080.
     websocket:
       tls:

@@ -13,7 +13,7 @@ use crate::world::{World, identities};
 
 pub const NAMESPACE: &str = "lab";
 pub const CLUSTER_NAME: &str = "bench";
-const USER_NAME: &str = "tester";
+pub const USER_NAME: &str = "tester";
 const SUBJECT: &str = "sample";
 const STREAM_NAME: &str = "SAMPLE";
 

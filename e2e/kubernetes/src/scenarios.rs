@@ -1,5 +1,6 @@
 //! What is shown, in order. Later scenarios use what earlier ones made.
 
+mod addresses;
 mod backups;
 mod bridges;
 mod cert_manager;
@@ -236,6 +237,9 @@ const ALL: &[Scenario] = &[
     }),
     shown("pools, objects and a full volume", |world| {
         Box::pin(pools::with_objects(world))
+    }),
+    shown("addresses of brokers", |world| {
+        Box::pin(addresses::of_brokers(world))
     }),
     shown("imported key", |world| Box::pin(imported::key(world))),
     shown("deletion protection", |world| {
