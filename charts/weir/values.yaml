@@ -28,6 +28,10 @@ brokerImage: ""
 # Image for Bridges that do not set `image`. Default: `image.repository` with the suffix `-bridge`, and the same tag.
 bridgeImage: ""
 
+# When an upgrade of this chart restarts the brokers of Clusters that do not set `update.followOperator`: `Immediately`,
+# `InWindow` (at once if a Cluster has no maintenance windows) or `OnApproval`.
+followOperator: InWindow
+
 # Omit user and group IDs from all pods, those that the operator creates included, for platforms that assign them, such as
 # OpenShift.
 platformIds: false

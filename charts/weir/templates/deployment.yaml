@@ -38,6 +38,9 @@ spec:
             - --bridge-image={{ .Values.bridgeImage | default (printf "%s-bridge:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion | replace "+" "_")) }}
             - --concurrency={{ .Values.concurrency }}
             - --log-level={{ .Values.logLevel }}
+            {{- with .Values.followOperator }}
+            - --follow-operator={{ . }}
+            {{- end }}
             {{- with .Values.installation }}
             - --installation={{ . }}
             {{- end }}

@@ -321,6 +321,11 @@ pub struct Update {
     /// Restart a broker that shares its node with another one when a suitable node is free, as after a drain. Requires
     /// strategy `Rolling`.
     pub respread: bool,
+    /// When an upgrade of the operator restarts the brokers. `Immediately`: even outside `maintenanceWindows`. `InWindow`:
+    /// like any other change. `OnApproval`: likewise, but only after the approval that the condition `Upgrading` names.
+    /// Default: the Helm value `followOperator`, which is `InWindow`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub follow_operator: Option<FollowOperator>,
 }
 
 /// A recurring maintenance window.
@@ -363,6 +368,14 @@ pub enum UpdateStrategy {
     Manual,
 }
 
+/// When an upgrade of the operator restarts the brokers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum FollowOperator {
+    Immediately,
+    InWindow,
+    OnApproval,
+}
+
 /// What happens to the data of servers that are taken away.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
@@ -395,6 +408,7 @@ impl Default for Update {
             progress_deadline: Duration::from_secs(600),
             maintenance_windows: Vec::new(),
             respread: true,
+            follow_operator: None,
         }
     }
 }

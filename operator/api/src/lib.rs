@@ -73,7 +73,7 @@ pub const ALPHA_VERSION: &str = "v1alpha1";
 pub const ALPHA_API_VERSION: &str = "weir.dev/v1alpha1";
 /// The namespace of a resource that names none.
 pub const DEFAULT_NAMESPACE: &str = "default";
-/// Approves a change that loses data. Its value is the name that the condition `Ready` gives the change; several are
+/// Approves a change that loses data, or an upgrade. Its value is the name that the condition `Ready` gives the change; several are
 /// separated by commas.
 pub const APPROVE_ANNOTATION: &str = "weir.dev/approve";
 /// Holds a resource until what it stands for is cleaned up.

@@ -155,6 +155,8 @@ reasons! {
             => "Set `paused: false`.";
         Suspended: "The schedule starts no backups."
             => "Set `suspend: false`.";
+        WaitingForApproval: "The operator was upgraded, and the brokers keep their pods until that is approved."
+            => "Run the command in the message." in "operate/upgrades.md#when-clusters-follow";
         WaitingForPerson: "Brokers wait for a manual restart."
             => "Delete the listed pods one at a time, and wait for `SafeToRestart` after each.";
         WaitingForWindow: "Brokers wait for the next maintenance window to restart."

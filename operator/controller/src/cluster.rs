@@ -63,6 +63,7 @@ mod storage_keys;
 mod stores;
 mod token_login;
 mod trouble;
+mod upgrade;
 mod upkeep;
 mod validate;
 mod volumes;
@@ -373,7 +374,9 @@ impl Pass<'_> {
         account_names::fill(self.context, self.cluster, &mut status).await;
         let is_rebalancing = rebalance.as_ref().is_some_and(|progress| !progress.done);
         status.rebalance = rebalance.or(status.rebalance);
-        let is_idle = valid.spec.hibernated || matches!(roll, Decision::Later { .. });
+        let awaits_window =
+            matches!(roll, Decision::Later { .. }) && valid.hold.awaited_approval.is_none();
+        let is_idle = valid.spec.hibernated || awaits_window;
         let is_settled =
             self.is_ready(&status) && evictable != Evictable::NoBroker && !is_rebalancing;
         let is_linked = status.links.iter().all(|link| link.reason.is_none());
@@ -516,7 +519,7 @@ impl Pass<'_> {
         let Some(server) = servers.iter().find(|found| found.name == *server) else {
             return Ok(decision);
         };
-        let is_time = maintenance::is_open(&self.valid.windows, self.now);
+        let is_time = upgrade::may_restart(&self.valid, server, self.now);
         if let Some(first) = roll::postponed(server, &plan.next, is_time) {
             return Ok(first);
         }

@@ -1,6 +1,7 @@
 //! The clients and settings that all controllers share.
 
 use api::Reason;
+use api::cluster::FollowOperator;
 use k8s_openapi::api::core::v1::{Namespace, ObjectReference, Secret};
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, PostParams};
 use kube::core::NamespaceResourceScope;
@@ -27,6 +28,8 @@ pub struct Context {
     pub environment: Environment,
     /// The broker image for Clusters that name none.
     pub broker_image: String,
+    /// The default of a Cluster's `update.followOperator`.
+    pub follow_operator: FollowOperator,
     pub pods: PodDefaults,
     /// The image for Bridges that name none.
     pub bridge_image: String,
@@ -74,6 +77,7 @@ impl Context {
             environment: Environment::system(),
             bridge_image: options.bridge_image.clone(),
             broker_image: options.broker_image.clone(),
+            follow_operator: options.follow_operator,
             pods: PodDefaults {
                 pull_secrets: options.image_pull_secrets.clone(),
                 platform_ids: options.platform_ids,

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use api::cluster::FollowOperator;
 use clap::{Args, Parser, Subcommand};
 
 /// The Weir operator for Kubernetes.
@@ -66,6 +67,9 @@ pub struct Options {
         default_value = concat!("weir:", env!("CARGO_PKG_VERSION"))
     )]
     pub broker_image: String,
+    /// Default of update.followOperator in Clusters: Immediately, InWindow or OnApproval.
+    #[arg(long, value_name = "WHEN", default_value = "InWindow", value_parser = parse_follow_operator)]
+    pub follow_operator: FollowOperator,
     /// Comma-separated image pull Secrets for pods that run the default image and name none.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub image_pull_secrets: Vec<String>,
@@ -113,6 +117,10 @@ impl Options {
     }
 }
 
+fn parse_follow_operator(text: &str) -> Result<FollowOperator, serde_json::Error> {
+    serde_json::from_value(text.into())
+}
+
 fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
@@ -136,6 +144,14 @@ mod tests {
         let repeated = run(&["--watch-namespace=a", "--watch-namespace=b"]);
         assert_eq!(listed.watch_namespace, ["a", "b"]);
         assert_eq!(listed.watch_namespace, repeated.watch_namespace);
+    }
+
+    #[test]
+    fn follow_operator_takes_the_values_of_the_field() {
+        assert_eq!(run(&[]).follow_operator, FollowOperator::InWindow);
+        let given = run(&["--follow-operator=OnApproval"]);
+        assert_eq!(given.follow_operator, FollowOperator::OnApproval);
+        assert!(parse_follow_operator("Never").is_err());
     }
 
     #[test]

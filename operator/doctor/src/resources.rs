@@ -60,6 +60,7 @@ pub fn examine(observation: &Observation) -> Vec<Finding> {
         found.extend(readiness(resource, observation.now));
         found.extend(refused_reload(resource));
         found.extend(unapproved_tls(resource));
+        found.extend(unapproved_upgrade(resource));
         found.extend(deadlines(resource, observation.now));
     }
     found
@@ -145,6 +146,21 @@ fn unapproved_tls(resource: &Resource) -> Option<Finding> {
         string(&found["message"]),
     );
     Some(finding.note_if(true))
+}
+
+/// A note for a Cluster that has yet to follow its operator. It stays ready meanwhile.
+fn unapproved_upgrade(resource: &Resource) -> Option<Finding> {
+    let reason = Reason::WaitingForApproval;
+    let found = condition(resource, api::cluster::UPGRADING, "False")
+        .filter(|it| it["reason"] == reason.as_str())?;
+    let title = "an upgrade waits for approval";
+    let evidence = string(&found["message"]);
+    let finding = Finding {
+        runbook: "docs/operate/upgrades.md#when-clusters-follow".to_owned(),
+        ..Finding::new(Check::ResourceNotReady, id(resource), title, evidence).keyed("upgrade")
+    };
+    let remedy = reason.explanation().remedy;
+    Some(finding.with_remedy(remedy).note_if(true))
 }
 
 fn deadlines(resource: &Resource, now: f64) -> Vec<Finding> {

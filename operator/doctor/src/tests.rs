@@ -260,6 +260,21 @@ fn plaintext_is_no_fault_and_is_noted_only_while_tls_awaits_approval() {
 }
 
 #[test]
+fn an_upgrade_that_waits_for_approval_is_a_note() {
+    for (reason, notes) in [("UpToDate", 0), ("WaitingForApproval", 1)] {
+        let upgrading = json!({"type": "Upgrading", "status": "False", "reason": reason});
+        let mut observation = Observation::default();
+        observation.resources.push(Resource {
+            status: json!({"conditions": [{"type": "Ready", "status": "True"}, upgrading]}),
+            ..Resource::default()
+        });
+        let found = crate::resources::examine(&observation);
+        assert_eq!(found.len(), notes);
+        assert!(found.iter().all(|it| it.is_note));
+    }
+}
+
+#[test]
 fn bridges_backups_and_stalled_resources_are_found_by_their_status() {
     let now = "2026-01-01T01:00:00Z";
     let not_ready = |type_, status, reason| json!({"conditions": [{"type": type_, "status": status, "reason": reason, "lastTransitionTime": now}]});

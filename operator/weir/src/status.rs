@@ -77,7 +77,7 @@ fn of_cluster(cluster: &Found) -> String {
             "True"
         };
         if let Some((found, reason, message)) = cluster.condition(type_)
-            && found != expected
+            && (found != expected || reason == api::Reason::WaitingForApproval.as_str())
         {
             text += &format!("  {type_} is {found}: {reason}: {message}\n");
         }

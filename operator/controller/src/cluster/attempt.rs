@@ -15,6 +15,7 @@ use super::floor::{self, Verdict};
 use super::last_applied::LastApplied;
 use super::observe::{self, Observed};
 use super::refusal::Refusal;
+use super::upgrade::Operator;
 use super::validate::{self, ValidCluster};
 use super::{
     Error, LINKING, Pass, SETTLED, apply, build, client_ca, config_files, default_tls, gateway_ca,
@@ -111,10 +112,15 @@ impl Attempt<'_> {
         }
         self.await_certificates(&found, &valid).await?;
         valid.passes_volume_id = build::passes_volume_id(&valid.image, &found, &observed);
-        if let Some(last) = hold::decide(cluster, &found, &mut valid, self.now) {
+        let operator = Operator {
+            broker_image: &self.context.broker_image,
+            follow: self.context.follow_operator,
+        };
+        if let Some(last) = hold::decide(cluster, &found, &mut valid, operator, self.now) {
             let spec = last.while_postponed(&cluster.spec);
-            let prepared = Box::pin(self.prepare_applied(spec, &last, None)).await;
-            return prepared.map(Some);
+            let mut prepared = Box::pin(self.prepare_applied(spec, &last, None)).await?;
+            prepared.valid.hold.awaited_approval = valid.hold.awaited_approval.take();
+            return Ok(Some(prepared));
         }
         Ok(Some(Box::new(Prepared {
             cluster: cluster.clone(),

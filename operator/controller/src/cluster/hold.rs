@@ -5,6 +5,8 @@
 //! | Needs no restart, or restarts are allowed | New | New |
 //! | Changes the pods outside a window | As applied | New, if brokers can reload it |
 //! | Cannot be reloaded outside a window, or is refused | As applied | As applied, with current credentials |
+//!
+//! For an upgrade of the operator, `upgrade` can lift the windows, or demand an approval first.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -16,6 +18,7 @@ use super::config_files::{self, Files};
 use super::dereference::Found;
 use super::last_applied::{self, LastApplied, Templates};
 use super::refusal::Refusal;
+use super::upgrade::{Operator, Timing};
 use super::validate::ValidCluster;
 use super::{correction, maintenance};
 
@@ -33,6 +36,8 @@ pub struct Hold {
     pub is_config_postponed: bool,
     /// The new templates wait for a user to delete a pod. Until then all brokers run the spec of `record`.
     pub is_staged: bool,
+    /// The upgrade of the operator waits for an approval. The message says how to give it.
+    pub awaited_approval: Option<String>,
     /// Why the newest spec cannot be applied.
     pub refusal: Option<Refusal>,
 }
@@ -44,7 +49,7 @@ impl Hold {
         self.is_config_postponed || kept.is_some()
     }
 
-    /// Whether a change to a pool's brokers waits for a maintenance window.
+    /// Whether a change to a pool's brokers waits for a maintenance window or an approval.
     pub fn postpones(&self, pool: &str) -> bool {
         self.is_config_postponed || self.pools.contains(pool)
     }
@@ -74,11 +79,12 @@ pub fn decide(
     cluster: &Cluster,
     found: &Found,
     valid: &mut ValidCluster,
+    operator: Operator<'_>,
     now: Timestamp,
 ) -> Option<LastApplied> {
     let stored = LastApplied::read(found.config.as_ref());
     valid.hold.files = Files::choose(valid, found, stored.as_ref());
-    let newest = LastApplied::of(valid, cluster.metadata.generation.unwrap_or_default());
+    let mut newest = LastApplied::of(valid, cluster.metadata.generation.unwrap_or_default());
     let mut last = stored.unwrap_or_else(|| newest.adopt(&valid.name, found));
     let mut pools: BTreeSet<String> = newest.templates.keys().cloned().collect();
     pools.retain(|pool| {
@@ -89,6 +95,15 @@ pub fn decide(
     let slot = valid.hold.files.slot;
     let is_reloadable = slot == last.slot();
     let is_manual = valid.spec.update.strategy == UpdateStrategy::Manual;
+    let timing = match pools.is_empty() {
+        true => Timing::Usual,
+        false => operator.timing(cluster, valid, &last),
+    };
+    newest.followed = last.followed.next(&timing, &pools, found);
+    if let Timing::Unapproved(message) = timing {
+        valid.hold.awaited_approval = Some(message);
+        return postpone(valid, last, pools, is_reloadable);
+    }
     if pools.is_empty() || is_stopped(valid, found) {
         valid.hold.record = Some(newest);
     } else if is_manual && !is_reloadable && !config_files::is_read(found, slot) {
@@ -96,16 +111,29 @@ pub fn decide(
         valid.hold.record = Some(last);
         valid.hold.is_staged = true;
     } else if is_manual
+        || timing == Timing::Urgent
         || maintenance::is_open(&valid.windows, now)
         || correction::is_needed(cluster, found, &last.templates, &newest.templates)
     {
         valid.hold.record = Some(newest);
-    } else if is_reloadable {
-        keep_pods(valid, &last);
-        valid.hold.pools = pools;
     } else {
+        return postpone(valid, last, pools, is_reloadable);
+    }
+    None
+}
+
+/// Keeps the pods of `pools` as they were applied. Returns `last` if the configuration must wait too.
+fn postpone(
+    valid: &mut ValidCluster,
+    last: LastApplied,
+    pools: BTreeSet<String>,
+    is_reloadable: bool,
+) -> Option<LastApplied> {
+    if !is_reloadable {
         return Some(last);
     }
+    keep_pods(valid, &last);
+    valid.hold.pools = pools;
     None
 }
 
@@ -126,7 +154,9 @@ fn keep_pods(valid: &mut ValidCluster, last: &LastApplied) {
     // It also describes the pods' ServiceAccount.
     valid.spec.pod_template.clone_from(&last.spec.pod_template);
     valid.hold.templates.clone_from(&last.templates);
-    valid.hold.record = Some(LastApplied::of(valid, last.generation));
+    let mut record = LastApplied::of(valid, last.generation);
+    record.followed.clone_from(&last.followed);
+    valid.hold.record = Some(record);
 }
 
 /// Whether the brokers are hibernated, or wake up from that. No restart could then disturb a client.

@@ -12,6 +12,7 @@ use super::archive_keys::ArchiveKeys;
 use super::config_files::{self, Slot};
 use super::dereference::Found;
 use super::storage_keys::StorageKeys;
+use super::upgrade::Followed;
 use super::validate::{Invalid, ValidCluster};
 use super::{build, links, volumes};
 use crate::difference::needs_update;
@@ -30,6 +31,8 @@ pub struct LastApplied {
     pub image: String,
     /// Stored as they were rendered, because another release of the operator renders them differently.
     pub templates: Templates,
+    #[serde(default)]
+    pub followed: Followed,
     secrets: Copies,
 }
 
@@ -64,6 +67,7 @@ impl LastApplied {
             templates: pools
                 .map(|pool| (pool.name.clone(), build::template(valid, pool)))
                 .collect(),
+            followed: Followed::default(),
             secrets: Copies {
                 storage: storage.map(|keys| (text(&keys.key), keys.previous.as_ref().map(text))),
                 archive: archive.map(|keys| (keys.id.clone(), text(&keys.secret))),

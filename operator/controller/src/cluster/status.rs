@@ -368,6 +368,9 @@ fn notable_changes<'a>(
                 EventType::Warning
             }
             api::cluster::UPGRADING | api::cluster::RESIZING if holds => EventType::Normal,
+            api::cluster::UPGRADING if condition.reason == Reason::WaitingForApproval => {
+                EventType::Normal
+            }
             api::cluster::LOGINS_RESOLVED if !holds => EventType::Warning,
             api::cluster::TOKEN_LOGIN_READY
                 if !holds && condition.reason != Reason::BrokerNotReady =>

@@ -470,7 +470,8 @@ impl ValidCluster {
     pub fn postpones_restarts(&self, now: Timestamp) -> bool {
         let is_manual = self.spec.update.strategy == api::cluster::UpdateStrategy::Manual;
         let is_open = super::maintenance::is_open(&self.windows, now);
-        (is_manual || !is_open) && !self.recovery.is_rebuilding()
+        let awaits_approval = self.hold.awaited_approval.is_some();
+        (is_manual || !is_open || awaits_approval) && !self.recovery.is_rebuilding()
     }
 
     /// Chooses the defaults of a Cluster that was never reconciled. Only the operator's own image is known to accept them.

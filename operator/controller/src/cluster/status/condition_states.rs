@@ -96,15 +96,18 @@ fn ready(
     if let Some(full) = full_volume(situation.servers, READY, false) {
         return full;
     }
-    // A maintenance window can be days away, and the brokers serve normally until then, so the Cluster stays ready.
-    let awaits_window = upgrading.reason == Reason::WaitingForWindow;
+    // A maintenance window or an approval can be days away, and the brokers serve normally until then, so the Cluster stays ready.
+    let is_postponed = matches!(
+        upgrading.reason,
+        Reason::WaitingForWindow | Reason::WaitingForApproval
+    );
     for (state, expected, needs_restart) in [
         (quorum, true, false),
         (upgrading, false, true),
         (resizing, false, false),
         (config, true, config.holds == Some(false)),
     ] {
-        if state.holds != Some(expected) && !(awaits_window && needs_restart) {
+        if state.holds != Some(expected) && !(is_postponed && needs_restart) {
             return ConditionState::new(READY, false, state.reason, state.message.clone());
         }
     }
@@ -119,7 +122,7 @@ fn ready(
         let routes = situation.route_tls.condition();
         return ConditionState::new(READY, false, routes.reason, routes.message);
     }
-    if awaits_window {
+    if is_postponed {
         let message = match config.holds {
             Some(false) => format!("{}; {}", upgrading.message, config.message),
             _ => upgrading.message.clone(),
@@ -333,6 +336,12 @@ pub fn safe(servers: &[Server], observed: &Observed) -> ConditionState {
 fn upgrading(situation: &Situation<'_>) -> ConditionState {
     if let Some(message) = &situation.valid.postponed_update {
         return ConditionState::new(UPGRADING, true, Reason::MigrationPending, message);
+    }
+    // The condition is false because unready brokers raise no warning while it is true, and this can last for weeks.
+    if let Some(message) = &situation.valid.hold.awaited_approval
+        && matches!(situation.roll, Decision::Done | Decision::Later { .. })
+    {
+        return ConditionState::new(UPGRADING, false, Reason::WaitingForApproval, message);
     }
     let waiting = situation.waiting.join(", ");
     if situation.valid.spec.update.strategy == UpdateStrategy::Manual && !waiting.is_empty() {

@@ -1,6 +1,9 @@
 //! Random commits, drains and losses of pods against a model of the StatefulSet controller and the brokers. Commits are valid or
 //! refused, and applied at once, postponed, or left to a user. `CLUSTER_FIRST` sets the first seed.
 
+mod upgrades;
+
+use api::cluster::FollowOperator;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -69,14 +72,15 @@ struct Commit {
     fields: BTreeSet<Field>,
     fault: Option<Fault>,
     restarts: Restarts,
+    follow: Option<FollowOperator>,
 }
 
 impl Commit {
     fn new(fields: &[Field], restarts: Restarts) -> Commit {
         Commit {
             fields: fields.iter().copied().collect(),
-            fault: None,
             restarts,
+            ..Commit::default()
         }
     }
 
@@ -104,6 +108,9 @@ impl Commit {
                 spec["update"]["maintenanceWindows"] = json!([{"start": "00:00", "duration": "1s"}])
             }
             Restarts::Manual => spec["update"]["strategy"] = "Manual".into(),
+        }
+        if let Some(follow) = self.follow {
+            spec["update"]["followOperator"] = json!(follow);
         }
         match self.fault {
             None => {}
@@ -133,6 +140,8 @@ struct World {
     /// The options of each running broker.
     loaded: BTreeMap<&'static str, Options>,
     starts: usize,
+    /// The operator was upgraded, and that is not approved yet.
+    awaits_approval: bool,
 }
 
 fn pod_path(broker: &str) -> String {
@@ -156,6 +165,7 @@ impl World {
             commit: commit.clone(),
             loaded: BTreeMap::new(),
             starts: 0,
+            awaits_approval: false,
         };
         world.apply(commit).await;
         world
@@ -216,6 +226,7 @@ impl World {
                 self.starts += 1;
                 let mut pod = template.clone();
                 pod["metadata"]["name"] = broker.into();
+                pod["metadata"]["uid"] = format!("pod-{}", self.starts).into();
                 pod["metadata"]["labels"][REVISION] = revision.as_str().into();
                 pod["spec"]["nodeName"] = format!("n{}", self.starts).into();
                 pod["status"] = json!({"conditions": [{"type": "Ready", "status": "True"}]});
@@ -299,7 +310,31 @@ impl World {
     }
 
     fn is_held(&self) -> bool {
-        self.commit.fault.is_some() || self.commit.restarts == Restarts::Later
+        self.commit.fault.is_some()
+            || self.commit.restarts == Restarts::Later
+            || self.awaits_approval
+    }
+
+    /// A random drain or commit.
+    async fn step_and_check(&mut self, random: &mut StdRng) {
+        if random.random_bool(0.3) {
+            let lost = [&BROKERS[..1], &BROKERS[1..], &BROKERS[..]];
+            self.drain_and_check(lost.choose(random).unwrap()).await;
+            return;
+        }
+        let mut commit = self.commit.clone();
+        let changed = BTreeSet::from([0; 2].map(|_| *FIELDS.choose(random).unwrap()));
+        commit.fields = &commit.fields ^ &changed;
+        commit.fault = FAULTS
+            .choose(random)
+            .copied()
+            .filter(|_| random.random_bool(0.3));
+        if random.random_bool(0.3) {
+            commit.restarts = *[Restarts::Now, Restarts::Later, Restarts::Manual]
+                .choose(random)
+                .unwrap();
+        }
+        self.commit_and_check(commit).await;
     }
 
     async fn commit_and_check(&mut self, commit: Commit) {
@@ -400,27 +435,8 @@ async fn brokers_run_an_applied_spec_with_current_credentials() {
         let mut random = StdRng::seed_from_u64(seed);
         let mut world = World::new(Commit::default()).await;
         for step in 0..STEPS {
-            let mut commit = world.commit.clone();
-            println!("seed {seed}, step {step}, after {commit:?}");
-            if random.random_bool(0.3) {
-                let lost = [&BROKERS[..1], &BROKERS[1..], &BROKERS[..]];
-                world
-                    .drain_and_check(lost.choose(&mut random).unwrap())
-                    .await;
-                continue;
-            }
-            let changed = BTreeSet::from([0; 2].map(|_| *FIELDS.choose(&mut random).unwrap()));
-            commit.fields = &commit.fields ^ &changed;
-            commit.fault = FAULTS
-                .choose(&mut random)
-                .copied()
-                .filter(|_| random.random_bool(0.3));
-            if random.random_bool(0.3) {
-                commit.restarts = *[Restarts::Now, Restarts::Later, Restarts::Manual]
-                    .choose(&mut random)
-                    .unwrap();
-            }
-            world.commit_and_check(commit).await;
+            println!("seed {seed}, step {step}, after {:?}", world.commit);
+            world.step_and_check(&mut random).await;
         }
     }
 }

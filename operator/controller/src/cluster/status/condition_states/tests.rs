@@ -70,6 +70,14 @@ impl World {
         };
     }
 
+    fn awaits_approval(&mut self) {
+        self.valid.hold.awaited_approval = Some("approve it".to_owned());
+        self.servers[0].keeps_config = true;
+        self.roll = Decision::Later {
+            server: "shop-0".to_owned(),
+        };
+    }
+
     fn stop_safety(&mut self, server: usize) -> &mut StopSafety {
         let stop_safety = self.servers[server].stop_safety.as_mut();
         stop_safety.expect("it is known")
@@ -209,6 +217,21 @@ const TABLE: &[Row] = &[
         NO,
         "ServersNotReady",
     ),
+    (
+        "unapproved",
+        World::awaits_approval,
+        READY,
+        YES,
+        "WaitingForApproval",
+    ),
+    (
+        "unapproved",
+        World::awaits_approval,
+        UPGRADING,
+        NO,
+        "WaitingForApproval",
+    ),
+    ("unapproved", World::awaits_approval, STALLED, NO, "Working"),
     ("in order", |_| {}, STALLED, NO, "Working"),
     ("in order", |_| {}, SAFE_TO_RESTART, YES, "Safe"),
     (
