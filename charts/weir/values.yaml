@@ -31,6 +31,8 @@ bridgeImage: ""
 # When an upgrade of this chart restarts the brokers of Clusters that do not set `update.followOperator`: `Immediately`,
 # `InWindow` (at once if a Cluster has no maintenance windows) or `OnApproval`.
 followOperator: InWindow
+# Hold the feature level of Clusters that do not set `update.keepRollback`, so that their brokers can return to the previous release.
+keepRollback: false
 
 # Omit user and group IDs from all pods, those that the operator creates included, for platforms that assign them, such as
 # OpenShift.

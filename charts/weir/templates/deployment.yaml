@@ -41,6 +41,9 @@ spec:
             {{- with .Values.followOperator }}
             - --follow-operator={{ . }}
             {{- end }}
+            {{- if .Values.keepRollback }}
+            - --keep-rollback
+            {{- end }}
             {{- with .Values.installation }}
             - --installation={{ . }}
             {{- end }}

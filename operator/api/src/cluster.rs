@@ -326,6 +326,11 @@ pub struct Update {
     /// Default: the Helm value `followOperator`, which is `InWindow`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub follow_operator: Option<FollowOperator>,
+    /// Hold the feature level, so that brokers can return to the previous release. Once it is false, the level rises without
+    /// a restart. A `max_feature_level` in `configOverrides` takes precedence. Default: the Helm value `keepRollback`, which
+    /// is false.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep_rollback: Option<bool>,
 }
 
 /// A recurring maintenance window.
@@ -409,6 +414,7 @@ impl Default for Update {
             maintenance_windows: Vec::new(),
             respread: true,
             follow_operator: None,
+            keep_rollback: None,
         }
     }
 }

@@ -55,6 +55,7 @@ mod rebalance;
 mod recovery;
 mod refusal;
 mod roll;
+mod rollback;
 mod route_tls;
 mod scale;
 mod spread;

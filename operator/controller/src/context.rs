@@ -30,6 +30,8 @@ pub struct Context {
     pub broker_image: String,
     /// The default of a Cluster's `update.followOperator`.
     pub follow_operator: FollowOperator,
+    /// The default of a Cluster's `update.keepRollback`.
+    pub keep_rollback: bool,
     pub pods: PodDefaults,
     /// The image for Bridges that name none.
     pub bridge_image: String,
@@ -78,6 +80,7 @@ impl Context {
             bridge_image: options.bridge_image.clone(),
             broker_image: options.broker_image.clone(),
             follow_operator: options.follow_operator,
+            keep_rollback: options.keep_rollback,
             pods: PodDefaults {
                 pull_secrets: options.image_pull_secrets.clone(),
                 platform_ids: options.platform_ids,

@@ -70,6 +70,9 @@ pub struct Options {
     /// Default of update.followOperator in Clusters: Immediately, InWindow or OnApproval.
     #[arg(long, value_name = "WHEN", default_value = "InWindow", value_parser = parse_follow_operator)]
     pub follow_operator: FollowOperator,
+    /// Hold the feature level of Clusters that do not set update.keepRollback.
+    #[arg(long)]
+    pub keep_rollback: bool,
     /// Comma-separated image pull Secrets for pods that run the default image and name none.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     pub image_pull_secrets: Vec<String>,

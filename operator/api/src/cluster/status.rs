@@ -104,6 +104,9 @@ pub struct ClusterStatus {
     /// The rolling update or evacuation in progress.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub update: Option<UpdateStatus>,
+    /// The feature level that `update.keepRollback` holds, once a broker has reported it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub held_feature_level: Option<u32>,
     /// Size of the smallest volume in the default pool. If volume expansion fails, `storage.size` can be reverted to
     /// this value.
     #[serde(skip_serializing_if = "Option::is_none")]

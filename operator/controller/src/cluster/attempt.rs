@@ -19,7 +19,7 @@ use super::upgrade::Operator;
 use super::validate::{self, ValidCluster};
 use super::{
     Error, LINKING, Pass, SETTLED, apply, build, client_ca, config_files, default_tls, gateway_ca,
-    hold, monitor_login, overrides, report, status,
+    hold, monitor_login, overrides, report, rollback, status,
 };
 use crate::context::Context;
 use crate::names;
@@ -175,7 +175,7 @@ impl Attempt<'_> {
         Err(awaited.clone().into())
     }
 
-    /// Completes the certificates, and reconciles the brokers.
+    /// Completes the certificates and the pin of the feature level, and reconciles the brokers.
     async fn pass(&self, prepared: Box<Prepared>) -> Result<Action, Error> {
         let Prepared {
             cluster,
@@ -202,6 +202,7 @@ impl Attempt<'_> {
             let is_loaded = client_ca::is_loaded(cluster, Listener::Client, kept);
             valid.certificates.keep_fallback(kept, is_loaded);
         }
+        rollback::decide(&mut valid, self.context.keep_rollback);
         let pass = Pass {
             cluster,
             context: self.context,

@@ -38,6 +38,8 @@ pub struct Hold {
     pub is_staged: bool,
     /// The upgrade of the operator waits for an approval. The message says how to give it.
     pub awaited_approval: Option<String>,
+    /// The feature level stays, for `update.keepRollback`.
+    pub pins_level: bool,
     /// Why the newest spec cannot be applied.
     pub refusal: Option<Refusal>,
 }

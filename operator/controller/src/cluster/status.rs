@@ -25,7 +25,7 @@ use super::roll::Decision;
 use super::route_tls::RouteTls;
 use super::scale::{Next, Plan};
 use super::validate::ValidCluster;
-use super::{default_tls, zones};
+use super::{default_tls, rollback, zones};
 use crate::conditions::{self, ConditionState};
 use crate::context::{Context, MANAGER};
 use crate::names;
@@ -125,6 +125,7 @@ pub fn compute(cluster: &Cluster, situation: &Situation<'_>, now: Timestamp) -> 
     });
     states.extend(valid.token_login.condition(responding));
     ClusterStatus {
+        held_feature_level: rollback::held_level(valid, situation.observed, &before),
         observed_generation: cluster.metadata.generation,
         applied_generation: valid.hold.record.as_ref().map(|it| it.generation),
         conditions: conditions::merge(&before.conditions, states, cluster.metadata.generation, now),

@@ -18,6 +18,7 @@ use sha2::{Digest, Sha256};
 
 use super::super::authority::Authority;
 use super::super::certificates::Listener;
+use super::super::floor::FLOOR;
 use super::super::last_applied::LastApplied;
 use super::super::monitor_login;
 use super::super::overrides::Overrides;
@@ -373,6 +374,9 @@ fn write_jetstream(
     }
     if let Some(interval) = jetstream.sync_interval {
         writeln!(out, "  sync_interval: {}", time(interval))?;
+    }
+    if cluster.hold.pins_level {
+        writeln!(out, "  max_feature_level: {FLOOR}")?;
     }
     write_encryption(out, cluster)?;
     write_archive(out, cluster)?;

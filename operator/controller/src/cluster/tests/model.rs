@@ -73,6 +73,7 @@ struct Commit {
     fault: Option<Fault>,
     restarts: Restarts,
     follow: Option<FollowOperator>,
+    keeps_rollback: bool,
 }
 
 impl Commit {
@@ -111,6 +112,9 @@ impl Commit {
         }
         if let Some(follow) = self.follow {
             spec["update"]["followOperator"] = json!(follow);
+        }
+        if self.keeps_rollback {
+            spec["update"]["keepRollback"] = true.into();
         }
         match self.fault {
             None => {}
@@ -334,6 +338,7 @@ impl World {
                 .choose(random)
                 .unwrap();
         }
+        commit.keeps_rollback ^= random.random_bool(0.3);
         self.commit_and_check(commit).await;
     }
 
@@ -413,6 +418,10 @@ impl World {
         assert!(
             commit.fault.is_none() || status["appliedGeneration"] != status["observedGeneration"]
         );
+        for options in self.loaded.values().filter(|_| commit.fault.is_none()) {
+            let pin = commit.keeps_rollback.then_some(floor::FLOOR);
+            assert_eq!(options.jetstream.max_feature_level, pin, "{commit:?}");
+        }
         // Users' Secrets are made from this view.
         let object = serde_json::from_value(self.kubernetes.get(CLUSTER).unwrap()).unwrap();
         let has_mqtt = crate::topology::clusters::ClusterView::of(&object)

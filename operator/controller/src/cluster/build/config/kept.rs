@@ -15,7 +15,8 @@ const REMOTES_START: &str = "  remotes: [";
 const REMOTES_END: &str = "  ]";
 const REMOTE_END: &str = "    }";
 
-/// The text `stored` with the credentials, the membership, the addresses and the recovery of `desired`. It has no metadata.
+/// The text `stored` with the credentials, the membership, the addresses, the recovery and the level pin of `desired`.
+/// It has no metadata.
 pub fn refresh(stored: &str, desired: &str) -> String {
     let lines = stored.lines().filter(|line| !line.starts_with(METADATA));
     let mut text = Text(lines.map(str::to_owned).collect());
@@ -24,7 +25,11 @@ pub fn refresh(stored: &str, desired: &str) -> String {
     for start in ["server_tags: ", "  routes: ", "  authorization { user: "] {
         text.replace(start, desired.line(start));
     }
-    for (start, after) in [("token_issuers: ", TRUST), ("  recovery { ", "jetstream {")] {
+    for (start, after) in [
+        ("token_issuers: ", TRUST),
+        ("  recovery { ", "jetstream {"),
+        ("  max_feature_level: ", "jetstream {"),
+    ] {
         text.set(start, desired.line(start), after);
     }
     // The size of the store includes the archive.

@@ -143,3 +143,21 @@ async fn an_immediate_upgrade_ignores_the_window_and_later_changes_do_not() {
         assert_eq!(world.condition("Upgrading"), "True WaitingForWindow");
     }
 }
+
+#[tokio::test]
+async fn the_level_is_pinned_through_an_upgrade_and_released_by_a_reload() {
+    let commit = |fields: &[Field], restarts, keeps_rollback| Commit {
+        keeps_rollback,
+        ..Commit::new(fields, restarts)
+    };
+    let pins = |world: &World| BROKERS.map(|it| world.loaded[it].jetstream.max_feature_level);
+    let mut world = World::upgraded(commit(&[], Restarts::Now, true), false).await;
+    world.drain_and_check(&BROKERS).await;
+    assert_eq!(world.upgraded_brokers(), BROKERS.len());
+    assert_eq!(pins(&world), [Some(floor::FLOOR); 2]);
+    // The brokers keep their files, because the rest of the commit waits for their restart.
+    world
+        .commit_and_check(commit(&[Field::WebSocket], Restarts::Manual, false))
+        .await;
+    assert_eq!(pins(&world), [None; 2]);
+}
