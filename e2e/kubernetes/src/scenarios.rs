@@ -12,6 +12,7 @@ mod credentials;
 mod dead_letters;
 mod default_tls;
 mod flux;
+mod following;
 mod full_volume;
 mod gitops;
 mod imported;
@@ -142,6 +143,9 @@ const RECOVERY: &[Scenario] = &[
     }),
     shown("restart and rebalance", |world| {
         Box::pin(platform::restart_and_rebalance(world))
+    }),
+    shown("following the operator", |world| {
+        Box::pin(following::on_approval(world))
     }),
     shown("client CA rotation", |world| {
         Box::pin(client_ca::rotated(world))
