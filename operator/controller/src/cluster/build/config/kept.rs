@@ -9,6 +9,8 @@ use crate::cluster::route_tls::CERTIFICATE_FILE;
 const METADATA: &str = "server_metadata ";
 const LOGINS: &str = "logins: ";
 const TRUST: &str = "resolver_preload ";
+const LEVEL_PIN: &str = "  max_feature_level: ";
+const OVERRIDDEN_LEVEL_PIN: &str = "  \"max_feature_level\": ";
 const PINS: &str = ", pinned_certs: ";
 const HIDDEN: &str = "  no_advertise: ";
 const REMOTES_START: &str = "  remotes: [";
@@ -25,11 +27,7 @@ pub fn refresh(stored: &str, desired: &str) -> String {
     for start in ["server_tags: ", "  routes: ", "  authorization { user: "] {
         text.replace(start, desired.line(start));
     }
-    for (start, after) in [
-        ("token_issuers: ", TRUST),
-        ("  recovery { ", "jetstream {"),
-        ("  max_feature_level: ", "jetstream {"),
-    ] {
+    for (start, after) in [("token_issuers: ", TRUST), ("  recovery { ", "jetstream {")] {
         text.set(start, desired.line(start), after);
     }
     // The size of the store includes the archive.
@@ -44,6 +42,7 @@ pub fn refresh(stored: &str, desired: &str) -> String {
     let logins = logins(&text, &desired);
     text.set(LOGINS, logins.as_deref(), TRUST);
     text.take_addresses(&desired);
+    text.take_level_pin(&desired);
     text.take_pins(&desired);
     text.take_remotes(&desired);
     text.0.join("\n") + "\n"
@@ -114,6 +113,13 @@ impl Text {
         let start = self.position("websocket {")?;
         let mut lines = self.0[start..].iter();
         Some(start + lines.position(|line| line.starts_with("  advertise: "))?)
+    }
+
+    /// The operator's pin stays if an override replaces it, because that reaches this text only with a restart.
+    fn take_level_pin(&mut self, desired: &Text) {
+        if desired.line(OVERRIDDEN_LEVEL_PIN).is_none() {
+            self.set(LEVEL_PIN, desired.line(LEVEL_PIN), "jetstream {");
+        }
     }
 
     /// The pins are the last of the routes' TLS options.
@@ -207,6 +213,21 @@ mod tests {
             )
         };
         assert_eq!(refresh(&text("a", "b"), &text("c", "d")), text("c", "b"));
+    }
+
+    #[test]
+    fn the_level_pin_follows_but_stays_while_its_override_waits() {
+        let free = "jetstream {\n}\n";
+        let pinned = format!("jetstream {{\n{LEVEL_PIN}5\n}}\n");
+        assert_eq!(refresh(free, &pinned), pinned);
+        assert_eq!(refresh(&pinned, free), free);
+
+        let mut cluster = valid("minimal");
+        let pin = json!({"max_feature_level": 5});
+        let overrides = &mut cluster.spec.config_overrides;
+        overrides.insert("jetstream".to_owned(), pin);
+        let overridden = draft(&cluster, &cluster.pools[0], "shop-0");
+        assert_eq!(refresh(&pinned, &overridden), pinned);
     }
 
     #[test]
