@@ -21,7 +21,7 @@ spec:
     accountRef:
       name: store
     urls: ["tls://hub-leafnode:7422"]
-    # It also has the ca.crt that verifies the hub.
+    # It also has the leafnode-ca.crt that verifies the hub.
     credentialsSecretName: store-1-link
 ---
 apiVersion: weir.dev/v1

@@ -168,7 +168,7 @@ reasons! {
         Encrypted: "Every listener uses TLS.";
         PlaintextRequested: "The spec asks for plaintext on a listener.";
         TlsAwaitsApproval: "A listener still serves plaintext, because TLS would lock out the clients that lack its CA."
-            => "Prepare the clients and annotate the Cluster with `weir.dev/approve=enable-tls`, or set `plaintext: true`." in "operate/operations.md#certificates";
+            => "Prepare the clients and annotate the Cluster with `weir.dev/approve=enable-tls`, or set `plaintext: true`." in "operate/operations.md#from-plaintext-to-tls";
         CertificateExpired: "A listener's certificate has expired."
             => "Renew it." in "on-call/troubleshooting.md#weircertificateexpiry";
         CertificateExpiring: "A listener's certificate expires soon."

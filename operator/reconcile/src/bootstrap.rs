@@ -123,11 +123,11 @@ impl Roots {
         Secret::new(data_encoding::HEXLOWER.encode(&digest))
     }
 
-    /// The Ed25519 seed of the CA that issues gateway certificates. Clusters of different releases must derive the same one.
-    pub fn gateway_ca_seed(&self) -> [u8; 32] {
+    /// The private key of the CA with this name. Clusters of different releases must derive the same one.
+    pub fn ca_seed(&self, name: &str) -> [u8; 32] {
         let operator = self.operator.seed();
         let system = self.system_account.seed();
-        Sha256::digest(format!("weir gateway CA {operator} {system}")).into()
+        Sha256::digest(format!("weir CA {operator} {system} {name}")).into()
     }
 
     /// The operator's login on the brokers' monitoring port. Operators of different releases must derive the same one.

@@ -178,11 +178,10 @@ impl Site<'_> {
         clusters.says(SOON, cluster, LINKS, "Connected").await;
     }
 
-    /// The Secret of a User of east has neither the URL nor the CA of west.
+    /// The Secret of a User of east lacks the URL of west, but its CA verifies both.
     async fn connect_to_west(&self, user: &str) -> anyhow::Result<async_nats::Client> {
         let client = &self.world.client;
-        let secret = "west-managed-client-ca";
-        let authority = publishing::entry(client, self.namespace, secret, AUTHORITY).await?;
+        let authority = publishing::entry(client, self.namespace, user, AUTHORITY).await?;
         let host = format!("west.{}.svc", self.namespace);
         let west = Endpoint::new(client, &host, Some(authority.as_str())).await?;
         let connecting =

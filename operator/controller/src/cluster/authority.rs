@@ -12,12 +12,19 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose,
 };
+use reconcile::Roots;
+use rustls::pki_types::PrivatePkcs8KeyDer;
 
 use super::certificates::{TlsSecret, text};
 use super::x509;
 
 /// Every client supports it, and its handshakes cost far less than those of P-384, which is rcgen's default.
 const KEY_ALGORITHM: &rcgen::SignatureAlgorithm = &rcgen::PKCS_ECDSA_P256_SHA256;
+/// The PKCS #8 header of a P-256 key without its public part (RFC 5915).
+const P256_HEADER: &[u8] = b"\x30\x41\x02\x01\x00\x30\x13\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\
+    \x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07\x04\x27\x30\x25\x02\x01\x01\x04\x20";
+/// The PKCS #8 header of an Ed25519 key (RFC 8410).
+const ED25519_HEADER: &[u8] = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
 const LEAF_LIFETIME: Duration = Duration::from_hours(365 * 24);
 /// A CA is replaced after two thirds of this lifetime, so no leaf certificate outlives it.
 const CA_LIFETIME: Duration = Duration::from_hours(5 * 365 * 24);
@@ -36,6 +43,19 @@ pub struct Purpose<'a> {
     pub secret: String,
     /// The DNS names and IP addresses of the brokers' certificate.
     pub hosts: BTreeSet<String>,
+    /// The keys from which the CA's key follows, so that Clusters that share them have one CA. Without them it is random.
+    pub roots: Option<&'a Roots>,
+}
+
+impl Purpose<'_> {
+    /// A key for the CA. `header` precedes the 32 bytes of a derived key in its PKCS #8 form.
+    fn key(&self, request: &str, header: &[u8]) -> Result<KeyPair, rcgen::Error> {
+        let Some(roots) = self.roots else {
+            return KeyPair::generate_for(KEY_ALGORITHM);
+        };
+        let seed = roots.ca_seed(&format!("{} {request}", self.role));
+        KeyPair::try_from(&PrivatePkcs8KeyDer::from([header, &seed].concat()))
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,22 +91,23 @@ impl Authority {
                 return Ok(ca);
             }
         }
-        let key = KeyPair::generate_for(KEY_ALGORITHM)?;
+        // An earlier request stays in force, or the key that it replaced would return.
+        ca.request = request.map_or(ca.request, str::to_owned);
+        let key = purpose.key(&ca.request, P256_HEADER)?;
         ca.leaf.authority = ca_params(purpose, &key, now).self_signed(&key)?.pem();
         ca.key = reconcile::Secret::new(key.serialize_pem());
-        ca.request = request.unwrap_or_default().to_owned();
         ca.issue(purpose, now)?;
         Ok(ca)
     }
 
-    /// The CA of a key that several Clusters share, with `kept` as its leaf unless that must be replaced.
-    /// Its certificate does not expire, and is the same wherever it is made if the key's signatures are deterministic.
-    pub fn shared(
-        key: &KeyPair,
+    /// A CA that is not stored, with `kept` as its leaf unless that must be replaced. Its certificate does not expire, and is
+    /// the same wherever it is made, because Ed25519 signatures are deterministic.
+    pub fn unstored(
         kept: Option<&TlsSecret>,
         purpose: &Purpose<'_>,
         now: Timestamp,
     ) -> Result<Authority, rcgen::Error> {
+        let key = &purpose.key("", ED25519_HEADER)?;
         let unlimited = CertificateParams::default();
         let mut params = ca_params(purpose, key, now);
         params.not_before = unlimited.not_before;

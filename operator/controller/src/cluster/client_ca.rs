@@ -3,6 +3,8 @@
 //! Clients get `ca.crt` through their Users' Secrets, and the operator cannot see when they read it. So a new CA is first
 //! added to that bundle, brokers switch to its certificate after `clientCa.rotationOverlap`, and the old CA leaves the
 //! bundle once every broker has switched. Each step follows from the Secret that brokers mount, so there is no other state.
+//!
+//! The CA's key follows from the Cluster's keys and the rotation request, so a User's Secret works on every Cluster that accepts it.
 
 #[cfg(test)]
 mod tests;
@@ -47,6 +49,7 @@ pub fn issue(
         cluster: &valid.name,
         secret: names::client_ca_secret(&valid.name),
         hosts: hosts.collect(),
+        roots: Some(&found.roots),
     };
     let request = cluster.annotations().get(ROTATE_CLIENT_CA_ANNOTATION);
     let request = request.map(String::as_str);
@@ -106,7 +109,8 @@ fn switch_time(
 fn bundle(earlier: &str, in_use: &[&String], current: &str, now: Timestamp) -> String {
     let earlier = earlier.split_inclusive(PEM_END).map(str::trim);
     let needed = earlier.filter(|ca| {
-        *ca != current.trim() && in_use.iter().any(|presented| signs(ca, presented, now))
+        let mut in_use = in_use.iter();
+        in_use.any(|presented| signs(ca, presented, now) && !signs(current, presented, now))
     });
     let needed: String = needed.flat_map(|ca| [ca, "\n"]).collect();
     needed + current

@@ -1,10 +1,9 @@
 //! The managed certificate of the gateway listener. No I/O.
 //!
-//! The Clusters of a super-cluster share their keys, and nothing else. So the CA follows from those keys, and is not stored.
+//! The Clusters of a super-cluster share their keys, and nothing else. So the CA follows from those keys. It is not the client CA,
+//! which each Cluster rotates at its own time.
 
 use k8s_openapi::jiff::Timestamp;
-use rcgen::KeyPair;
-use rustls::pki_types::PrivatePkcs8KeyDer;
 
 use super::authority::{Authority, Purpose};
 use super::build;
@@ -12,11 +11,6 @@ use super::certificates::Listener;
 use super::dereference::Found;
 use super::validate::ValidCluster;
 use crate::names;
-
-/// What precedes the seed in the PKCS #8 form of an Ed25519 key (RFC 8410, section 10.3).
-const ED25519_PREFIX: [u8; 16] = [
-    0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20,
-];
 
 /// Gives a gateway with managed TLS its certificate. Deterministic except for a newly generated key.
 ///
@@ -26,17 +20,15 @@ pub fn issue(found: &Found, valid: &mut ValidCluster, now: Timestamp) -> Result<
     if !Listener::Gateway.is_managed(&valid.spec) {
         return Ok(());
     }
-    let encoded = [&ED25519_PREFIX[..], &found.roots.gateway_ca_seed()].concat();
-    let encoded = PrivatePkcs8KeyDer::from(encoded);
-    let key = KeyPair::from_pkcs8_der_and_sign_algo(&encoded, &rcgen::PKCS_ED25519)?;
     let purpose = Purpose {
         role: "gateway",
         cluster: &valid.name,
         secret: names::certificates_secret(&valid.name),
         hosts: build::hosts(valid, Listener::Gateway),
+        roots: Some(&found.roots),
     };
     let kept = found.kept_tls.get(&Listener::Gateway);
-    let ca = Authority::shared(&key, kept, &purpose, now)?;
+    let ca = Authority::unstored(kept, &purpose, now)?;
     valid.certificates.set(Listener::Gateway, ca.leaf, kept);
     Ok(())
 }

@@ -86,6 +86,7 @@ fn purpose(cluster: &ValidCluster) -> Purpose<'_> {
         cluster: &cluster.name,
         secret: names::route_ca_secret(&cluster.name),
         hosts: [names::server_host(&cluster.name, &cluster.namespace, "*")].into(),
+        roots: None,
     }
 }
 

@@ -107,6 +107,51 @@ fn managed() -> Model {
     Model::new(json!({"managed": true}))
 }
 
+fn other_keys() -> reconcile::Roots {
+    let keys = tempfile::tempdir().unwrap();
+    let store = reconcile::Directory::new(keys.path());
+    let environment = reconcile::Environment::system();
+    futures::executor::block_on(reconcile::Roots::load(&store, &environment)).unwrap()
+}
+
+#[test]
+fn a_user_verifies_every_cluster_with_the_same_keys_and_the_same_rotation() {
+    let mut east = managed();
+    let first = east.pass();
+    east.request("1");
+    east.pass();
+    east.wait_days(30);
+    let rotated = [0; 3].map(|_| east.pass())[2].clone();
+    for (has_same_keys, is_rotated) in [(true, false), (true, true), (false, false)] {
+        let mut west = managed();
+        west.wait_days(30);
+        if !has_same_keys {
+            west.found.roots = other_keys();
+        }
+        if is_rotated {
+            west.request("1");
+        }
+        let broker = west.pass();
+        assert_eq!(
+            west.connects(&first, &broker, SERVICE),
+            has_same_keys && !is_rotated
+        );
+        assert_eq!(west.connects(&rotated, &broker, SERVICE), is_rotated);
+    }
+}
+
+#[test]
+fn renewal_does_not_bring_back_a_key_that_was_rotated() {
+    let mut model = managed();
+    let retired = model.pass();
+    model.request("1");
+    model.pass();
+    model.cluster.annotations_mut().clear();
+    model.wait_days(4 * 365);
+    let broker = model.pass();
+    assert!(!model.connects(&retired, &broker, SERVICE));
+}
+
 fn authorities(tls: &TlsSecret) -> usize {
     tls.authority.matches(PEM_END).count()
 }
@@ -161,7 +206,13 @@ fn a_client_that_reads_its_secret_every_three_weeks_always_connects() {
 
 #[test]
 fn a_new_ca_is_trusted_then_used_and_the_old_one_goes_when_all_brokers_have_switched() {
-    let changes: [fn(&mut Model); 2] = [|it| it.request("1"), |it| it.found.client_ca = None];
+    let changes: [fn(&mut Model); 2] = [
+        |it| it.request("1"),
+        |it| {
+            it.found.client_ca = None;
+            it.found.roots = other_keys();
+        },
+    ];
     for change in changes {
         let mut model = managed();
         let old = model.pass();
