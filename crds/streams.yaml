@@ -38,6 +38,8 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    deprecated: true
+    deprecationWarning: weir.dev/v1alpha1 is deprecated; use weir.dev/v1, which has the same fields
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -599,6 +601,10 @@ spec:
                 maxItems: 1024
                 type: array
                 x-kubernetes-list-type: atomic
+                x-kubernetes-validations:
+                - message: subjects must not overlap; remove the narrower one
+                  optionalOldSelf: true
+                  rule: '(oldSelf.hasValue() && oldSelf.value() == self) || [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31].all(m, m >= size(self) || [self[m].split(''.'')].all(a, size(a) > 16 || [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31].all(n, n >= m || ![self[n].split(''.'')].exists(b, (size(a) == size(b) || (size(a) < size(b) ? a[size(a) - 1] : b[size(b) - 1]) == ''>'') && [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15].all(i, i >= size(a) || i >= size(b) || a[i] in [''*'', ''>'', b[i]] || b[i] in [''*'', ''>''])))))'
             type: object
             x-kubernetes-validations:
             - message: discard.perSubject requires limits.maxMessagesPerSubject; set that limit or remove perSubject

@@ -34,6 +34,8 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    deprecated: true
+    deprecationWarning: weir.dev/v1alpha1 is deprecated; use weir.dev/v1, which has the same fields
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -746,7 +748,8 @@ spec:
                 description: |-
                   Template of the credentials Secret, which holds `user.creds` or `user.jwt`, `url` and, with TLS, `ca.crt`.
                   With `authMethod: Password` it adds `username` and `password`. Except for `JWT` and `NKey`, an MQTT listener adds
-                  `mqtt-url` and, with TLS, `mqtt-ca.crt`. Kubernetes only. Default: a Secret named after the User.
+                  `mqtt-url` and, with TLS, `mqtt-ca.crt`. That of a leafnode holds `leafnode-ca.crt`.
+                  Kubernetes only. Default: a Secret named after the User.
                 properties:
                   annotations:
                     additionalProperties:

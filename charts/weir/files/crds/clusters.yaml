@@ -36,6 +36,8 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    deprecated: true
+    deprecationWarning: weir.dev/v1alpha1 is deprecated; use weir.dev/v1, which has the same fields
     name: v1alpha1
     schema:
       openAPIV3Schema:
@@ -128,6 +130,18 @@ spec:
                         maxItems: 64
                         type: array
                         x-kubernetes-list-type: atomic
+                      perBroker:
+                        properties:
+                          advertise:
+                            maxLength: 200
+                            pattern: ^([a-z0-9][-a-z0-9.]*)?[{]broker[}]([-a-z0-9.]*[a-z0-9])?(:[1-9][0-9]{0,4})?$
+                            type: string
+                          annotations:
+                            additionalProperties:
+                              type: string
+                            maxProperties: 64
+                            type: object
+                        type: object
                       type:
                         default: ClusterIP
                         enum:
@@ -143,6 +157,10 @@ spec:
                       rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
                     - message: 'loadBalancerClass is immutable while type is LoadBalancer; set type: ClusterIP first, then LoadBalancer with the new class'
                       rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
+                    - message: perBroker requires type LoadBalancer or NodePort, or perBroker.advertise
+                      rule: self.type != 'ClusterIP' || !has(self.perBroker) || has(self.perBroker.advertise)
+                  plaintext:
+                    type: boolean
                   rejectUnknown:
                     type: boolean
                   remotes:
@@ -205,20 +223,24 @@ spec:
                         x-kubernetes-validations:
                         - message: kind must be Issuer or ClusterIssuer for group cert-manager.io; for an external issuer, also set group
                           rule: self.group != 'cert-manager.io' || self.kind == 'Issuer' || self.kind == 'ClusterIssuer'
+                      managed:
+                        type: boolean
                       secretName:
                         maxLength: 253
                         minLength: 1
                         type: string
                     type: object
                     x-kubernetes-validations:
-                    - message: set exactly one of secretName (an existing TLS Secret) and issuerRef (a cert-manager issuer)
-                      rule: has(self.secretName) != has(self.issuerRef)
-                    - message: dnsNames requires issuerRef; with secretName, remove dnsNames and include the names in the Secret's certificate
-                      rule: '!has(self.dnsNames) || has(self.issuerRef)'
+                    - message: 'set exactly one of secretName (an existing TLS Secret), issuerRef (a cert-manager issuer) and managed: true (the CA of the Clusters that share their keys)'
+                      rule: 'has(self.managed) && self.managed ? !has(self.secretName) && !has(self.issuerRef) : has(self.secretName) != has(self.issuerRef)'
+                    - message: dnsNames requires issuerRef or managed; with secretName, remove dnsNames and include the names in the Secret's certificate
+                      rule: '!has(self.dnsNames) || !has(self.secretName)'
                 type: object
                 x-kubernetes-validations:
                 - message: 'expose.type NodePort requires expose.advertise: the host and port at which other clusters reach the node port'
                   rule: '!has(self.expose) || self.expose.type != ''NodePort'' || has(self.expose.advertise)'
+                - message: tls and plaintext are mutually exclusive; remove one of them
+                  rule: '!has(self.tls) || !has(self.plaintext) || !self.plaintext'
               hibernated:
                 default: false
                 type: boolean
@@ -543,6 +565,18 @@ spec:
                             maxItems: 64
                             type: array
                             x-kubernetes-list-type: atomic
+                          perBroker:
+                            properties:
+                              advertise:
+                                maxLength: 200
+                                pattern: ^([a-z0-9][-a-z0-9.]*)?[{]broker[}]([-a-z0-9.]*[a-z0-9])?(:[1-9][0-9]{0,4})?$
+                                type: string
+                              annotations:
+                                additionalProperties:
+                                  type: string
+                                maxProperties: 64
+                                type: object
+                            type: object
                           type:
                             default: ClusterIP
                             enum:
@@ -558,7 +592,11 @@ spec:
                           rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
                         - message: 'loadBalancerClass is immutable while type is LoadBalancer; set type: ClusterIP first, then LoadBalancer with the new class'
                           rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
+                        - message: perBroker requires type LoadBalancer or NodePort, or perBroker.advertise
+                          rule: self.type != 'ClusterIP' || !has(self.perBroker) || has(self.perBroker.advertise)
                       noAdvertise:
+                        type: boolean
+                      plaintext:
                         type: boolean
                       tls:
                         properties:
@@ -615,6 +653,8 @@ spec:
                     x-kubernetes-validations:
                     - message: expose.advertise and noAdvertise are mutually exclusive; remove one of them
                       rule: '!has(self.noAdvertise) || !self.noAdvertise || !has(self.expose) || !has(self.expose.advertise)'
+                    - message: tls and plaintext are mutually exclusive; remove one of them
+                      rule: '!has(self.tls) || !has(self.plaintext) || !self.plaintext'
                   cluster:
                     default: {}
                     properties:
@@ -684,6 +724,18 @@ spec:
                             maxItems: 64
                             type: array
                             x-kubernetes-list-type: atomic
+                          perBroker:
+                            properties:
+                              advertise:
+                                maxLength: 200
+                                pattern: ^([a-z0-9][-a-z0-9.]*)?[{]broker[}]([-a-z0-9.]*[a-z0-9])?(:[1-9][0-9]{0,4})?$
+                                type: string
+                              annotations:
+                                additionalProperties:
+                                  type: string
+                                maxProperties: 64
+                                type: object
+                            type: object
                           type:
                             default: ClusterIP
                             enum:
@@ -699,7 +751,11 @@ spec:
                           rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
                         - message: 'loadBalancerClass is immutable while type is LoadBalancer; set type: ClusterIP first, then LoadBalancer with the new class'
                           rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
+                        - message: perBroker requires type LoadBalancer or NodePort, or perBroker.advertise
+                          rule: self.type != 'ClusterIP' || !has(self.perBroker) || has(self.perBroker.advertise)
                       isolate:
+                        type: boolean
+                      plaintext:
                         type: boolean
                       tls:
                         properties:
@@ -753,6 +809,9 @@ spec:
                         - message: 'verify requires secretName or issuerRef: the managed CA issues no client certificates'
                           rule: '!has(self.managed) || !self.managed || !has(self.verify) || !self.verify'
                     type: object
+                    x-kubernetes-validations:
+                    - message: tls and plaintext are mutually exclusive; remove one of them
+                      rule: '!has(self.tls) || !has(self.plaintext) || !self.plaintext'
                   mqtt:
                     properties:
                       ackWait:
@@ -791,6 +850,18 @@ spec:
                             maxItems: 64
                             type: array
                             x-kubernetes-list-type: atomic
+                          perBroker:
+                            properties:
+                              advertise:
+                                maxLength: 200
+                                pattern: ^([a-z0-9][-a-z0-9.]*)?[{]broker[}]([-a-z0-9.]*[a-z0-9])?(:[1-9][0-9]{0,4})?$
+                                type: string
+                              annotations:
+                                additionalProperties:
+                                  type: string
+                                maxProperties: 64
+                                type: object
+                            type: object
                           type:
                             default: ClusterIP
                             enum:
@@ -806,6 +877,8 @@ spec:
                           rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
                         - message: 'loadBalancerClass is immutable while type is LoadBalancer; set type: ClusterIP first, then LoadBalancer with the new class'
                           rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
+                        - message: perBroker requires type LoadBalancer or NodePort, or perBroker.advertise
+                          rule: self.type != 'ClusterIP' || !has(self.perBroker) || has(self.perBroker.advertise)
                       jsDomain:
                         maxLength: 64
                         minLength: 1
@@ -846,6 +919,8 @@ spec:
                         maxLength: 64
                         pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                         type: string
+                      plaintext:
+                        type: boolean
                       rejectQos2Publish:
                         type: boolean
                       streamReplicas:
@@ -906,6 +981,9 @@ spec:
                       waitForStreams:
                         type: boolean
                     type: object
+                    x-kubernetes-validations:
+                    - message: tls and plaintext are mutually exclusive; remove one of them
+                      rule: '!has(self.tls) || !has(self.plaintext) || !self.plaintext'
                   websocket:
                     properties:
                       allowedOrigins:
@@ -948,6 +1026,18 @@ spec:
                             maxItems: 64
                             type: array
                             x-kubernetes-list-type: atomic
+                          perBroker:
+                            properties:
+                              advertise:
+                                maxLength: 200
+                                pattern: ^([a-z0-9][-a-z0-9.]*)?[{]broker[}]([-a-z0-9.]*[a-z0-9])?(:[1-9][0-9]{0,4})?$
+                                type: string
+                              annotations:
+                                additionalProperties:
+                                  type: string
+                                maxProperties: 64
+                                type: object
+                            type: object
                           type:
                             default: ClusterIP
                             enum:
@@ -963,6 +1053,10 @@ spec:
                           rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
                         - message: 'loadBalancerClass is immutable while type is LoadBalancer; set type: ClusterIP first, then LoadBalancer with the new class'
                           rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
+                        - message: perBroker requires type LoadBalancer or NodePort, or perBroker.advertise
+                          rule: self.type != 'ClusterIP' || !has(self.perBroker) || has(self.perBroker.advertise)
+                      plaintext:
+                        type: boolean
                       sameOrigin:
                         type: boolean
                       tls:
@@ -1017,6 +1111,9 @@ spec:
                         - message: 'verify requires secretName or issuerRef: the managed CA issues no client certificates'
                           rule: '!has(self.managed) || !self.managed || !has(self.verify) || !self.verify'
                     type: object
+                    x-kubernetes-validations:
+                    - message: tls and plaintext are mutually exclusive; remove one of them
+                      rule: '!has(self.tls) || !has(self.plaintext) || !self.plaintext'
                 type: object
               logLevel:
                 default: Info
@@ -2007,6 +2104,15 @@ spec:
                   respread: true
                   strategy: Rolling
                 properties:
+                  followOperator:
+                    enum:
+                    - Immediately
+                    - InWindow
+                    - OnApproval
+                    - null
+                    type: string
+                  keepRollback:
+                    type: boolean
                   maintenanceWindows:
                     items:
                       properties:
@@ -2062,6 +2168,10 @@ spec:
             x-kubernetes-validations:
             - message: 'a Cluster needs at least one broker: set replicas or pools; to stop all brokers and keep their data, set hibernated: true'
               rule: self.replicas > 0 || size(self.pools) > 0
+            - message: expose.perBroker applies only to the client and WebSocket listeners; remove it from the others
+              rule: '!(has(self.gateway) && has(self.gateway.expose) && has(self.gateway.expose.perBroker)) && (!has(self.listeners) || !(has(self.listeners.mqtt) && has(self.listeners.mqtt.expose) && has(self.listeners.mqtt.expose.perBroker)) && !(has(self.listeners.leafnode) && has(self.listeners.leafnode.expose) && has(self.listeners.leafnode.expose.perBroker)))'
+            - message: expose.perBroker and noAdvertise are mutually exclusive; remove one of them
+              rule: '!has(self.listeners) || !has(self.listeners.client) || !has(self.listeners.client.noAdvertise) || !self.listeners.client.noAdvertise || !(has(self.listeners.client.expose) && has(self.listeners.client.expose.perBroker)) && !(has(self.listeners.websocket) && has(self.listeners.websocket.expose) && has(self.listeners.websocket.expose.perBroker))'
           status:
             default:
               observedGeneration: -1
@@ -2121,8 +2231,26 @@ spec:
                 x-kubernetes-list-type: map
               configHash:
                 type: string
+              desiredReplicas:
+                format: int32
+                type: integer
               endpoints:
                 properties:
+                  brokers:
+                    items:
+                      properties:
+                        client:
+                          type: string
+                        name:
+                          default: ''
+                          type: string
+                        problem:
+                          type: string
+                        websocket:
+                          type: string
+                      type: object
+                    type: array
+                    x-kubernetes-list-type: atomic
                   client:
                     default: ''
                     type: string
@@ -2184,6 +2312,10 @@ spec:
                   type: string
                 type: array
                 x-kubernetes-list-type: atomic
+              heldFeatureLevel:
+                maximum: 4294967295.0
+                minimum: 0.0
+                type: integer
               image:
                 default: ''
                 type: string
@@ -2617,7 +2749,7 @@ spec:
                     x-kubernetes-list-type: atomic
                 type: object
               clientCa:
-                description: Settings of the CA that the operator runs for listeners with `tls.managed`.
+                description: Settings of the CA that the operator runs for listeners with managed TLS.
                 properties:
                   rotationOverlap:
                     default: 30d
@@ -2699,6 +2831,23 @@ spec:
                         maxItems: 64
                         type: array
                         x-kubernetes-list-type: atomic
+                      perBroker:
+                        description: |-
+                          Adds a Service for each broker, whose address it advertises instead of `advertise`. Only for the client and
+                          WebSocket listeners.
+                        properties:
+                          advertise:
+                            description: 'Host and optional port, such as `{broker}.nats.example`. Default: the address of the load balancer or node.'
+                            maxLength: 200
+                            pattern: ^([a-z0-9][-a-z0-9.]*)?[{]broker[}]([-a-z0-9.]*[a-z0-9])?(:[1-9][0-9]{0,4})?$
+                            type: string
+                          annotations:
+                            additionalProperties:
+                              type: string
+                            description: Annotations that override the shared Service's. `{broker}` is the pod's name, and an empty value removes one.
+                            maxProperties: 64
+                            type: object
+                        type: object
                       type:
                         default: ClusterIP
                         description: 'Service type: `ClusterIP`, `NodePort` or `LoadBalancer`.'
@@ -2715,6 +2864,11 @@ spec:
                       rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
                     - message: 'loadBalancerClass is immutable while type is LoadBalancer; set type: ClusterIP first, then LoadBalancer with the new class'
                       rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
+                    - message: perBroker requires type LoadBalancer or NodePort, or perBroker.advertise
+                      rule: self.type != 'ClusterIP' || !has(self.perBroker) || has(self.perBroker.advertise)
+                  plaintext:
+                    description: Link without TLS, so that the network can read all messages, and the password that opens every account.
+                    type: boolean
                   rejectUnknown:
                     description: Refuse clusters that are not in `remotes`.
                     type: boolean
@@ -2751,12 +2905,12 @@ spec:
                     - name
                     x-kubernetes-list-type: map
                   tls:
-                    description: 'Mutual TLS between the clusters. Default: plaintext, which exposes the password and all messages to the network.'
+                    description: 'Mutual TLS between the clusters. Default: `managed: true`.'
                     properties:
                       dnsNames:
                         description: |-
-                          Additional DNS names for the certificate. Requires `issuerRef`. `expose.advertise` and the load balancer
-                          addresses are always included.
+                          Additional DNS names for the certificate. Requires `issuerRef` or `managed`. `expose.advertise` and the load
+                          balancer addresses are always included.
                         items:
                           maxLength: 253
                           minLength: 1
@@ -2792,6 +2946,11 @@ spec:
                         x-kubernetes-validations:
                         - message: kind must be Issuer or ClusterIssuer for group cert-manager.io; for an external issuer, also set group
                           rule: self.group != 'cert-manager.io' || self.kind == 'Issuer' || self.kind == 'ClusterIssuer'
+                      managed:
+                        description: |-
+                          Have the operator issue and renew the certificate, from a CA that follows from the keys that the Clusters share
+                          through `keysFrom`. This is what a gateway without `tls` does.
+                        type: boolean
                       secretName:
                         description: |-
                           Name of a Secret in the same namespace with `tls.crt`, `tls.key` and `ca.crt`, which verifies the other clusters.
@@ -2801,14 +2960,16 @@ spec:
                         type: string
                     type: object
                     x-kubernetes-validations:
-                    - message: set exactly one of secretName (an existing TLS Secret) and issuerRef (a cert-manager issuer)
-                      rule: has(self.secretName) != has(self.issuerRef)
-                    - message: dnsNames requires issuerRef; with secretName, remove dnsNames and include the names in the Secret's certificate
-                      rule: '!has(self.dnsNames) || has(self.issuerRef)'
+                    - message: 'set exactly one of secretName (an existing TLS Secret), issuerRef (a cert-manager issuer) and managed: true (the CA of the Clusters that share their keys)'
+                      rule: 'has(self.managed) && self.managed ? !has(self.secretName) && !has(self.issuerRef) : has(self.secretName) != has(self.issuerRef)'
+                    - message: dnsNames requires issuerRef or managed; with secretName, remove dnsNames and include the names in the Secret's certificate
+                      rule: '!has(self.dnsNames) || !has(self.secretName)'
                 type: object
                 x-kubernetes-validations:
                 - message: 'expose.type NodePort requires expose.advertise: the host and port at which other clusters reach the node port'
                   rule: '!has(self.expose) || self.expose.type != ''NodePort'' || has(self.expose.advertise)'
+                - message: tls and plaintext are mutually exclusive; remove one of them
+                  rule: '!has(self.tls) || !has(self.plaintext) || !self.plaintext'
               hibernated:
                 default: false
                 description: Stop all brokers and keep their volumes. Set to false to start them again.
@@ -3114,8 +3275,8 @@ spec:
                       type: string
                     tls:
                       description: |-
-                        Requires TLS, with this CA and optional client certificate. Default: the image's CAs, if the URL or the remote
-                        asks for TLS.
+                        Requires TLS, with this CA and optional client certificate. Default: TLS with the `leafnode-ca.crt` of a User's
+                        Secret in `credentialsSecretName`; without that entry, the image's CAs, if the URL or the remote asks for TLS.
                       properties:
                         secretName:
                           description: |-
@@ -3239,6 +3400,23 @@ spec:
                             maxItems: 64
                             type: array
                             x-kubernetes-list-type: atomic
+                          perBroker:
+                            description: |-
+                              Adds a Service for each broker, whose address it advertises instead of `advertise`. Only for the client and
+                              WebSocket listeners.
+                            properties:
+                              advertise:
+                                description: 'Host and optional port, such as `{broker}.nats.example`. Default: the address of the load balancer or node.'
+                                maxLength: 200
+                                pattern: ^([a-z0-9][-a-z0-9.]*)?[{]broker[}]([-a-z0-9.]*[a-z0-9])?(:[1-9][0-9]{0,4})?$
+                                type: string
+                              annotations:
+                                additionalProperties:
+                                  type: string
+                                description: Annotations that override the shared Service's. `{broker}` is the pod's name, and an empty value removes one.
+                                maxProperties: 64
+                                type: object
+                            type: object
                           type:
                             default: ClusterIP
                             description: 'Service type: `ClusterIP`, `NodePort` or `LoadBalancer`.'
@@ -3255,16 +3433,21 @@ spec:
                           rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
                         - message: 'loadBalancerClass is immutable while type is LoadBalancer; set type: ClusterIP first, then LoadBalancer with the new class'
                           rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
+                        - message: perBroker requires type LoadBalancer or NodePort, or perBroker.advertise
+                          rule: self.type != 'ClusterIP' || !has(self.perBroker) || has(self.perBroker.advertise)
                       noAdvertise:
                         description: Do not advertise broker addresses to clients. Use it for clients outside Kubernetes, which cannot resolve them.
                         type: boolean
+                      plaintext:
+                        description: Serve without TLS, so that the network can read messages, passwords and tokens.
+                        type: boolean
                       tls:
-                        description: 'TLS for client connections. Default: plaintext.'
+                        description: 'TLS for client connections. Default: `managed: true`.'
                         properties:
                           dnsNames:
                             description: |-
                               Additional DNS names for the certificate, such as `nats.example`. Requires `issuerRef` or `managed`.
-                              `expose.advertise` and the load balancer addresses are always included.
+                              Advertised addresses and those of load balancers are always included.
                             items:
                               maxLength: 253
                               minLength: 1
@@ -3306,7 +3489,7 @@ spec:
                           managed:
                             description: |-
                               Have the operator issue and renew the certificate from the Cluster's own CA, instead of `secretName` or
-                              `issuerRef`. Users' Secrets carry the CA.
+                              `issuerRef`. Users' Secrets carry the CA. This is what a listener without `tls` does.
                             type: boolean
                           secretName:
                             description: |-
@@ -3334,6 +3517,8 @@ spec:
                     x-kubernetes-validations:
                     - message: expose.advertise and noAdvertise are mutually exclusive; remove one of them
                       rule: '!has(self.noAdvertise) || !self.noAdvertise || !has(self.expose) || !has(self.expose.advertise)'
+                    - message: tls and plaintext are mutually exclusive; remove one of them
+                      rule: '!has(self.tls) || !has(self.plaintext) || !self.plaintext'
                   cluster:
                     default: {}
                     description: Route listener for traffic between brokers, on port 6222.
@@ -3431,6 +3616,23 @@ spec:
                             maxItems: 64
                             type: array
                             x-kubernetes-list-type: atomic
+                          perBroker:
+                            description: |-
+                              Adds a Service for each broker, whose address it advertises instead of `advertise`. Only for the client and
+                              WebSocket listeners.
+                            properties:
+                              advertise:
+                                description: 'Host and optional port, such as `{broker}.nats.example`. Default: the address of the load balancer or node.'
+                                maxLength: 200
+                                pattern: ^([a-z0-9][-a-z0-9.]*)?[{]broker[}]([-a-z0-9.]*[a-z0-9])?(:[1-9][0-9]{0,4})?$
+                                type: string
+                              annotations:
+                                additionalProperties:
+                                  type: string
+                                description: Annotations that override the shared Service's. `{broker}` is the pod's name, and an empty value removes one.
+                                maxProperties: 64
+                                type: object
+                            type: object
                           type:
                             default: ClusterIP
                             description: 'Service type: `ClusterIP`, `NodePort` or `LoadBalancer`.'
@@ -3447,18 +3649,23 @@ spec:
                           rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
                         - message: 'loadBalancerClass is immutable while type is LoadBalancer; set type: ClusterIP first, then LoadBalancer with the new class'
                           rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
+                        - message: perBroker requires type LoadBalancer or NodePort, or perBroker.advertise
+                          rule: self.type != 'ClusterIP' || !has(self.perBroker) || has(self.perBroker.advertise)
                       isolate:
                         description: |-
                           Do not propagate one leafnode's subscriptions to other leafnodes, so that they exchange messages only with this
                           cluster.
                         type: boolean
+                      plaintext:
+                        description: Serve without TLS, so that the network can read messages and passwords.
+                        type: boolean
                       tls:
-                        description: 'TLS for leafnode connections. Default: plaintext.'
+                        description: 'TLS for leafnode connections. Default: `managed: true`.'
                         properties:
                           dnsNames:
                             description: |-
                               Additional DNS names for the certificate, such as `nats.example`. Requires `issuerRef` or `managed`.
-                              `expose.advertise` and the load balancer addresses are always included.
+                              Advertised addresses and those of load balancers are always included.
                             items:
                               maxLength: 253
                               minLength: 1
@@ -3500,7 +3707,7 @@ spec:
                           managed:
                             description: |-
                               Have the operator issue and renew the certificate from the Cluster's own CA, instead of `secretName` or
-                              `issuerRef`. Users' Secrets carry the CA.
+                              `issuerRef`. Users' Secrets carry the CA. This is what a listener without `tls` does.
                             type: boolean
                           secretName:
                             description: |-
@@ -3525,9 +3732,12 @@ spec:
                         - message: 'verify requires secretName or issuerRef: the managed CA issues no client certificates'
                           rule: '!has(self.managed) || !self.managed || !has(self.verify) || !self.verify'
                     type: object
+                    x-kubernetes-validations:
+                    - message: tls and plaintext are mutually exclusive; remove one of them
+                      rule: '!has(self.tls) || !has(self.plaintext) || !self.plaintext'
                   mqtt:
                     description: |-
-                      MQTT listener, on port 1883, or 8883 with TLS, behind the Service `CLUSTER-mqtt`. It also enables MQTT on the
+                      MQTT listener, on port 8883, or 1883 in plaintext, behind the Service `CLUSTER-mqtt`. It also enables MQTT on the
                       WebSocket listener, at the path `/mqtt`. Default: disabled.
                     properties:
                       ackWait:
@@ -3585,6 +3795,23 @@ spec:
                             maxItems: 64
                             type: array
                             x-kubernetes-list-type: atomic
+                          perBroker:
+                            description: |-
+                              Adds a Service for each broker, whose address it advertises instead of `advertise`. Only for the client and
+                              WebSocket listeners.
+                            properties:
+                              advertise:
+                                description: 'Host and optional port, such as `{broker}.nats.example`. Default: the address of the load balancer or node.'
+                                maxLength: 200
+                                pattern: ^([a-z0-9][-a-z0-9.]*)?[{]broker[}]([-a-z0-9.]*[a-z0-9])?(:[1-9][0-9]{0,4})?$
+                                type: string
+                              annotations:
+                                additionalProperties:
+                                  type: string
+                                description: Annotations that override the shared Service's. `{broker}` is the pod's name, and an empty value removes one.
+                                maxProperties: 64
+                                type: object
+                            type: object
                           type:
                             default: ClusterIP
                             description: 'Service type: `ClusterIP`, `NodePort` or `LoadBalancer`.'
@@ -3601,6 +3828,8 @@ spec:
                           rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
                         - message: 'loadBalancerClass is immutable while type is LoadBalancer; set type: ClusterIP first, then LoadBalancer with the new class'
                           rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
+                        - message: perBroker requires type LoadBalancer or NodePort, or perBroker.advertise
+                          rule: self.type != 'ClusterIP' || !has(self.perBroker) || has(self.perBroker.advertise)
                       jsDomain:
                         description: 'The JetStream domain that stores the sessions, such as that of a hub. Default: this cluster stores them.'
                         maxLength: 64
@@ -3655,6 +3884,9 @@ spec:
                         maxLength: 64
                         pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                         type: string
+                      plaintext:
+                        description: Serve without TLS, on port 1883, so that the network can read messages and passwords.
+                        type: boolean
                       rejectQos2Publish:
                         description: Disconnect clients that publish with QoS 2.
                         type: boolean
@@ -3666,12 +3898,12 @@ spec:
                         minimum: 1.0
                         type: integer
                       tls:
-                        description: 'TLS for MQTT connections. Default: plaintext, which also exposes passwords to the network.'
+                        description: 'TLS for MQTT connections. Default: `managed: true`.'
                         properties:
                           dnsNames:
                             description: |-
                               Additional DNS names for the certificate, such as `nats.example`. Requires `issuerRef` or `managed`.
-                              `expose.advertise` and the load balancer addresses are always included.
+                              Advertised addresses and those of load balancers are always included.
                             items:
                               maxLength: 253
                               minLength: 1
@@ -3713,7 +3945,7 @@ spec:
                           managed:
                             description: |-
                               Have the operator issue and renew the certificate from the Cluster's own CA, instead of `secretName` or
-                              `issuerRef`. Users' Secrets carry the CA.
+                              `issuerRef`. Users' Secrets carry the CA. This is what a listener without `tls` does.
                             type: boolean
                           secretName:
                             description: |-
@@ -3743,6 +3975,9 @@ spec:
                           Default: `status.mqttWaitsByDefault`.
                         type: boolean
                     type: object
+                    x-kubernetes-validations:
+                    - message: tls and plaintext are mutually exclusive; remove one of them
+                      rule: '!has(self.tls) || !has(self.plaintext) || !self.plaintext'
                   websocket:
                     description: 'WebSocket listener, for clients such as browsers, on port 8080. Default: disabled.'
                     properties:
@@ -3803,6 +4038,23 @@ spec:
                             maxItems: 64
                             type: array
                             x-kubernetes-list-type: atomic
+                          perBroker:
+                            description: |-
+                              Adds a Service for each broker, whose address it advertises instead of `advertise`. Only for the client and
+                              WebSocket listeners.
+                            properties:
+                              advertise:
+                                description: 'Host and optional port, such as `{broker}.nats.example`. Default: the address of the load balancer or node.'
+                                maxLength: 200
+                                pattern: ^([a-z0-9][-a-z0-9.]*)?[{]broker[}]([-a-z0-9.]*[a-z0-9])?(:[1-9][0-9]{0,4})?$
+                                type: string
+                              annotations:
+                                additionalProperties:
+                                  type: string
+                                description: Annotations that override the shared Service's. `{broker}` is the pod's name, and an empty value removes one.
+                                maxProperties: 64
+                                type: object
+                            type: object
                           type:
                             default: ClusterIP
                             description: 'Service type: `ClusterIP`, `NodePort` or `LoadBalancer`.'
@@ -3819,16 +4071,21 @@ spec:
                           rule: self.type != 'ClusterIP' || !has(self.externalTrafficPolicy)
                         - message: 'loadBalancerClass is immutable while type is LoadBalancer; set type: ClusterIP first, then LoadBalancer with the new class'
                           rule: self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass)
+                        - message: perBroker requires type LoadBalancer or NodePort, or perBroker.advertise
+                          rule: self.type != 'ClusterIP' || !has(self.perBroker) || has(self.perBroker.advertise)
+                      plaintext:
+                        description: Serve without TLS, as behind an Ingress or gateway that terminates it.
+                        type: boolean
                       sameOrigin:
                         description: Require the request's origin to match its host.
                         type: boolean
                       tls:
-                        description: 'TLS for WebSocket connections. Default: plaintext, for use behind an Ingress or gateway that terminates TLS.'
+                        description: 'TLS for WebSocket connections. Default: `managed: true`.'
                         properties:
                           dnsNames:
                             description: |-
                               Additional DNS names for the certificate, such as `nats.example`. Requires `issuerRef` or `managed`.
-                              `expose.advertise` and the load balancer addresses are always included.
+                              Advertised addresses and those of load balancers are always included.
                             items:
                               maxLength: 253
                               minLength: 1
@@ -3870,7 +4127,7 @@ spec:
                           managed:
                             description: |-
                               Have the operator issue and renew the certificate from the Cluster's own CA, instead of `secretName` or
-                              `issuerRef`. Users' Secrets carry the CA.
+                              `issuerRef`. Users' Secrets carry the CA. This is what a listener without `tls` does.
                             type: boolean
                           secretName:
                             description: |-
@@ -3895,6 +4152,9 @@ spec:
                         - message: 'verify requires secretName or issuerRef: the managed CA issues no client certificates'
                           rule: '!has(self.managed) || !self.managed || !has(self.verify) || !self.verify'
                     type: object
+                    x-kubernetes-validations:
+                    - message: tls and plaintext are mutually exclusive; remove one of them
+                      rule: '!has(self.tls) || !has(self.plaintext) || !self.plaintext'
                 type: object
               logLevel:
                 default: Info
@@ -5241,6 +5501,23 @@ spec:
                   strategy: Rolling
                 description: Rolling update settings, for changes that require a restart.
                 properties:
+                  followOperator:
+                    description: |-
+                      When an upgrade of the operator restarts the brokers. `Immediately`: even outside `maintenanceWindows`. `InWindow`:
+                      like any other change. `OnApproval`: likewise, but only after the approval that the condition `Upgrading` names.
+                      Default: the Helm value `followOperator`, which is `InWindow`.
+                    enum:
+                    - Immediately
+                    - InWindow
+                    - OnApproval
+                    - null
+                    type: string
+                  keepRollback:
+                    description: |-
+                      Hold the feature level, so that brokers can return to the previous release. Once it is false, the level rises without
+                      a restart. A `max_feature_level` in `configOverrides` takes precedence. Default: the Helm value `keepRollback`, which
+                      is false.
+                    type: boolean
                   maintenanceWindows:
                     description: |-
                       Time windows in which a rolling update may restart brokers. Default: any time. Configuration reloads, and
@@ -5317,6 +5594,10 @@ spec:
             x-kubernetes-validations:
             - message: 'a Cluster needs at least one broker: set replicas or pools; to stop all brokers and keep their data, set hibernated: true'
               rule: self.replicas > 0 || size(self.pools) > 0
+            - message: expose.perBroker applies only to the client and WebSocket listeners; remove it from the others
+              rule: '!(has(self.gateway) && has(self.gateway.expose) && has(self.gateway.expose.perBroker)) && (!has(self.listeners) || !(has(self.listeners.mqtt) && has(self.listeners.mqtt.expose) && has(self.listeners.mqtt.expose.perBroker)) && !(has(self.listeners.leafnode) && has(self.listeners.leafnode.expose) && has(self.listeners.leafnode.expose.perBroker)))'
+            - message: expose.perBroker and noAdvertise are mutually exclusive; remove one of them
+              rule: '!has(self.listeners) || !has(self.listeners.client) || !has(self.listeners.client.noAdvertise) || !self.listeners.client.noAdvertise || !(has(self.listeners.client.expose) && has(self.listeners.client.expose.perBroker)) && !(has(self.listeners.websocket) && has(self.listeners.websocket.expose) && has(self.listeners.websocket.expose.perBroker))'
           status:
             default:
               observedGeneration: -1
@@ -5361,8 +5642,8 @@ spec:
               conditions:
                 description: |-
                   Conditions: `Ready`, `Reconciling`, `Stalled`, `Available`, `QuorumHealthy`, `SafeToRestart`, `Upgrading`,
-                  `Resizing`, `ConfigApplied`, `ServersApart`, `ZoneTolerant`, `CertificateExpiring`, `RoutesAuthenticated` and,
-                  with leafnode remotes or gateways, `LinksConnected`.
+                  `Resizing`, `ConfigApplied`, `ServersApart`, `ZoneTolerant`, `CertificateExpiring`, `RoutesAuthenticated`,
+                  `ListenersEncrypted` and, with leafnode remotes or gateways, `LinksConnected`.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -5400,9 +5681,34 @@ spec:
               configHash:
                 description: Hash of the broker configuration.
                 type: string
+              desiredReplicas:
+                description: Number of brokers across all pools in the applied spec. Brokers that are being removed do not count.
+                format: int32
+                type: integer
               endpoints:
                 description: Connection URLs and node ports.
                 properties:
+                  brokers:
+                    description: Each broker's own addresses, if a listener has `expose.perBroker`.
+                    items:
+                      description: Where to connect to one broker from outside Kubernetes.
+                      properties:
+                        client:
+                          description: Host and port of its client listener.
+                          type: string
+                        name:
+                          default: ''
+                          description: Name of the broker and its pod.
+                          type: string
+                        problem:
+                          description: Why an address is missing, or why its Service cannot be applied.
+                          type: string
+                        websocket:
+                          description: Host and port of its WebSocket listener.
+                          type: string
+                      type: object
+                    type: array
+                    x-kubernetes-list-type: atomic
                   client:
                     default: ''
                     description: URL for clients inside Kubernetes.
@@ -5484,6 +5790,11 @@ spec:
                   type: string
                 type: array
                 x-kubernetes-list-type: atomic
+              heldFeatureLevel:
+                description: The feature level that `update.keepRollback` holds, once a broker has reported it.
+                maximum: 4294967295.0
+                minimum: 0.0
+                type: integer
               image:
                 default: ''
                 description: The image of new broker pods.
