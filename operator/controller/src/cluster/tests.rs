@@ -69,6 +69,21 @@ async fn released_keys_and_certificates_are_adopted_unchanged() {
         let mut entries = entries(kubernetes);
         entries.remove("main-config/applied.json");
         entries.remove("main-config/monitor-token");
+        entries.remove("main-managed-client-ca/plaintext-listeners");
+        // The brokers' certificate gains the name localhost, and Users must still trust it.
+        let presented = certificates::TlsSecret {
+            certificate: entries["main-certificates/client.crt"].clone(),
+            authority: entries["browser/ca.crt"].clone(),
+            ..build::tests::certificate("")
+        };
+        let (issued_s, _) = x509::validity(&presented.certificate).unwrap();
+        let issued = Timestamp::from_second(issued_s).unwrap();
+        x509::verify(&presented, &["main.shop.svc".to_owned()], issued).unwrap();
+        entries.retain(|name, _| {
+            let is_leaf = name.starts_with("main-certificates/")
+                || name.starts_with("main-managed-client-ca/tls.");
+            !is_leaf || name.ends_with("client-ca.crt")
+        });
         let config = entries.get_mut("main-config/main-0.conf").unwrap();
         // An upgrade must not lock readers out of the monitoring port.
         assert!(!config.contains(settings::monitor_login::METADATA_KEY));

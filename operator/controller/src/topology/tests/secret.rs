@@ -242,7 +242,10 @@ async fn a_new_ca_reaches_users_as_soon_as_the_cluster_reports_it() {
         let cluster = json!({
             "metadata": {"name": "weir", "namespace": "shop"},
             "spec": {"listeners": {"client": {"tls": {"managed": true}}}},
-            "status": {"certificates": [{"listener": "client", "revision": revision}]},
+            "status": {
+                "endpoints": {"client": "tls://weir.shop.svc:4222"},
+                "certificates": [{"listener": "client", "revision": revision}],
+            },
         });
         let cluster = serde_json::from_value(cluster).expect("a Cluster");
         interests.push(crate::topology::clusters::interest(&cluster));
