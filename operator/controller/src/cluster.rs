@@ -17,6 +17,7 @@ mod account_names;
 mod act;
 mod addresses;
 pub(crate) mod apply;
+mod approval;
 mod archive_keys;
 mod attempt;
 mod authority;
@@ -330,7 +331,7 @@ impl Pass<'_> {
         actions.note_caught_up(&catching_up.done).await?;
         actions.resize(&mut plan).await?;
         if let Some(offer) = recovery::streams::offer(&observed.quorum)
-            && recovery::is_approved(self.cluster, &offer.approval)
+            && approval::is_approved(self.cluster, &offer.approval)
         {
             actions.recover_streams(&offer).await;
         }

@@ -7,16 +7,15 @@
 #[cfg(test)]
 mod tests;
 
+use api::Reason;
 use api::cluster::{Cluster, ClusterSpec, ENABLE_TLS, LISTENERS_ENCRYPTED};
-use api::{APPROVE_ANNOTATION, Reason};
 use k8s_openapi::ByteString;
-use kube::ResourceExt;
 
+use super::approval::{self, is_approved};
 use super::certificates::Listener;
 use super::dereference::Found;
 use super::last_applied::LastApplied;
 use super::observe::Observed;
-use super::recovery::is_approved;
 use crate::conditions::ConditionState;
 
 /// The entry of the client CA's Secret that lists the listeners without TLS, separated by commas.
@@ -94,10 +93,8 @@ pub fn condition(cluster: &Cluster, served: &ClusterSpec, observed: &Observed) -
     };
     if !unasked.is_empty() && !is_approved(cluster, ENABLE_TLS) {
         let why = format!(
-            "because TLS would lock out clients that lack the CA. Set plaintext: true to keep it so, or turn TLS on with: \
-             kubectl annotate --overwrite -n {} clusters.weir.dev {} {APPROVE_ANNOTATION}={ENABLE_TLS}",
-            cluster.namespace().unwrap_or_default(),
-            cluster.name_any(),
+            "because TLS would lock out clients that lack the CA; set plaintext: true to keep it so, or turn TLS on with `{}`",
+            approval::command(cluster, ENABLE_TLS)
         );
         return state(Reason::TlsAwaitsApproval, &unasked, &why);
     }

@@ -10,13 +10,12 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use api::APPROVE_ANNOTATION;
 use api::cluster::{Cluster, ClusterStatus, RecoveryPhase, RecoveryStatus, RecoveryStream};
 use diagnostics::health::{Member, QuorumReport, StreamReport};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
-use kube::ResourceExt;
 
+use super::approval::is_approved;
 use super::fleet::{ConfigState, Server};
 use super::stores;
 use crate::conditions::whole_seconds;
@@ -372,9 +371,4 @@ fn listed(stream: &StreamReport) -> RecoveryStream {
         last_sequence: stream.last_seq,
         last_time: time.map(|time| Time(whole_seconds(time))),
     }
-}
-
-pub fn is_approved(cluster: &Cluster, approval: &str) -> bool {
-    let given = cluster.annotations().get(APPROVE_ANNOTATION);
-    given.is_some_and(|given| given.split([',', ' ']).any(|name| name == approval))
 }

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeSet;
 
-use api::APPROVE_ANNOTATION;
 use api::cluster::{Cluster, FollowOperator};
 use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt as _;
@@ -16,7 +15,7 @@ use super::dereference::Found;
 use super::fleet::Server;
 use super::last_applied::LastApplied;
 use super::validate::ValidCluster;
-use super::{maintenance, recovery};
+use super::{approval, maintenance};
 use crate::difference::hash;
 use crate::names;
 
@@ -61,33 +60,27 @@ impl Operator<'_> {
         if !is_other_version && !is_other_default {
             return Timing::Usual;
         }
+        let name = self.approval(is_other_version);
         match valid.spec.update.follow_operator.unwrap_or(self.follow) {
             FollowOperator::Immediately => Timing::Urgent,
-            FollowOperator::OnApproval if !recovery::is_approved(cluster, &self.approval()) => {
-                Timing::Unapproved(self.request(valid))
+            FollowOperator::OnApproval if !approval::is_approved(cluster, &name) => {
+                Timing::Unapproved(format!(
+                    "the upgrade to the pods of operator {VERSION}, with the image {}, waits for approval, and so does any change \
+                     of the spec that needs a restart; to approve it, run `{}`",
+                    valid.image,
+                    approval::command(cluster, &name)
+                ))
             }
             FollowOperator::InWindow | FollowOperator::OnApproval => Timing::Usual,
         }
     }
 
-    /// The name that approves the upgrade to this operator. It also covers a default image that has another tag than the version.
-    fn approval(&self) -> String {
+    /// The name that approves the upgrade. The version alone approves only the step to this operator with its own image.
+    fn approval(&self, is_other_version: bool) -> String {
         match self.broker_image.rsplit_once(':') {
-            Some((_, VERSION)) => format!("upgrade-{VERSION}"),
+            Some((_, VERSION)) if is_other_version => format!("upgrade-{VERSION}"),
             _ => format!("upgrade-{VERSION}-{}", hash(&self.broker_image)),
         }
-    }
-
-    fn request(&self, valid: &ValidCluster) -> String {
-        format!(
-            "the upgrade to the pods of operator {VERSION}, with the image {}, waits for approval, and so does any change of the \
-             spec that needs a restart; to approve it, run `kubectl annotate --overwrite --namespace {} clusters.weir.dev {} \
-             {APPROVE_ANNOTATION}={}`",
-            valid.image,
-            valid.namespace,
-            valid.name,
-            self.approval()
-        )
     }
 }
 
@@ -113,8 +106,11 @@ impl Followed {
 
 /// Whether it is time for the restart of a running broker that needs one.
 pub fn may_restart(valid: &ValidCluster, server: &Server, now: Timestamp) -> bool {
+    let hold = &valid.hold;
+    let mut versions = hold.record.iter().map(|it| it.followed.version.as_deref());
+    let is_behind = hold.refusal.is_some() && versions.any(|it| it != Some(VERSION));
     // It has refused a configuration of this operator, and its image might not start with that.
-    if valid.hold.awaited_approval.is_some() && !server.outdated {
+    if (hold.awaited_approval.is_some() || is_behind) && !server.outdated {
         return false;
     }
     let both = valid.hold.record.as_ref().zip(server.uid.as_ref());

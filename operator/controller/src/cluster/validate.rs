@@ -454,12 +454,7 @@ fn amounts(
 }
 
 fn archive_approvals(cluster: &Cluster) -> Vec<String> {
-    let given = cluster.annotations().get(api::APPROVE_ANNOTATION);
-    let values = given
-        .into_iter()
-        .flat_map(|it| it.split(','))
-        .map(str::trim);
-    values
+    super::approval::given(cluster)
         .filter(|it| it.starts_with("archive-"))
         .map(str::to_owned)
         .collect()

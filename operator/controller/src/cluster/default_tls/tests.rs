@@ -1,4 +1,6 @@
+use api::APPROVE_ANNOTATION;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Secret};
+use kube::ResourceExt;
 use serde_json::{Value, json};
 
 use super::*;

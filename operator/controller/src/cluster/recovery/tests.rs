@@ -1,5 +1,7 @@
 use diagnostics::health::StoreAction;
 
+use kube::ResourceExt;
+
 use super::*;
 use crate::conditions::ConditionState;
 
@@ -99,7 +101,7 @@ impl World {
 
     fn annotate(&mut self, approval: String) {
         let annotations = self.cluster.annotations_mut();
-        annotations.insert(APPROVE_ANNOTATION.to_owned(), approval);
+        annotations.insert(api::APPROVE_ANNOTATION.to_owned(), approval);
     }
 
     fn approve(&mut self) {

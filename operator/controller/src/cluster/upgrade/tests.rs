@@ -1,5 +1,7 @@
 use serde_json::json;
 
+use api::APPROVE_ANNOTATION;
+
 use super::*;
 use crate::cluster::build::tests::{fixture, found, valid};
 use crate::cluster::maintenance::Window;
@@ -84,18 +86,21 @@ fn the_spec_takes_precedence_over_the_default_of_the_operator() {
 
 #[test]
 fn an_approval_covers_one_version_with_one_default_image() {
-    let released = operator(&format!("registry:5000/weir:{VERSION}")).approval();
+    let released = operator(&format!("registry:5000/weir:{VERSION}")).approval(true);
     assert_eq!(released, format!("upgrade-{VERSION}"));
     let mut model = Model::new(None);
     for other in [
         "upgrade-0.0.1".to_owned(),
         released,
-        operator("weir:other").approval(),
+        operator("weir:other").approval(true),
     ] {
         model.approve(&other);
         assert!(model.waits(), "{other}");
     }
-    model.approve(&format!("archive-1,{}", operator(NEXT_IMAGE).approval()));
+    model.approve(&format!(
+        "archive-1,{}",
+        operator(NEXT_IMAGE).approval(true)
+    ));
     assert_eq!(model.timing(), Timing::Usual);
 }
 
@@ -141,4 +146,13 @@ fn while_an_upgrade_waits_a_refused_reload_restarts_no_broker_but_a_request_does
         let is_time = may_restart(&valid, &server, Timestamp::UNIX_EPOCH);
         assert_eq!(is_time, outdated);
     }
+}
+
+#[test]
+fn the_approval_of_a_version_does_not_cover_a_later_image_with_the_same_tag() {
+    let image = format!("mirror/weir:{VERSION}");
+    assert_ne!(
+        operator(&image).approval(false),
+        operator(&image).approval(true)
+    );
 }
