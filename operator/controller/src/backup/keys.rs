@@ -416,7 +416,6 @@ async fn arrange(
                 user,
                 secret,
             }),
-            Role::ClientCa if !starts_cluster => {}
             _ => own.push(secret),
         }
     }

@@ -29,6 +29,8 @@ pub async fn await_keys(
     let progress = progress_for(cluster, restore, context).await?;
     let secrets = Api::<Secret>::namespaced(context.client.clone(), &namespace);
     let keys = secrets.get_metadata_opt(&names::keys_secret(&name)).await?;
+    let mut statuses = cluster.status.iter();
+    let has_started = statuses.any(|status| status.operator_key.is_some());
     Ok(match (keys, progress) {
         (Some(_), Progress::Completed) => {
             let patch = json!({"metadata": {"annotations": {RESTORED_ANNOTATION: restore}}});
@@ -37,8 +39,9 @@ pub async fn await_keys(
                 .await?;
             None
         }
-        (Some(_), _) => None,
-        (None, Progress::Awaited) => {
+        // The keys may come from a vault, but only the backup tells which listeners had TLS.
+        (Some(_), progress) if progress != Progress::RestoringKeys || has_started => None,
+        (_, Progress::Awaited | Progress::RestoringKeys) => {
             let message = format!(
                 "waiting for the keys from Restore {restore}, which needs clusterRef and passphraseSecretRef"
             );
@@ -49,7 +52,7 @@ pub async fn await_keys(
                 now,
             ))
         }
-        (None, Progress::Completed | Progress::Failed) => {
+        (_, Progress::Completed | Progress::Failed) => {
             let message = format!(
                 "the keys are missing and Restore {restore} has already ended; see its status, then delete it and create it again"
             );
@@ -68,6 +71,8 @@ pub async fn await_keys(
 enum Progress {
     /// The Restore has not finished, does not exist, or belongs to another Cluster.
     Awaited,
+    /// It has yet to restore the Secrets of its backup.
+    RestoringKeys,
     Completed,
     Failed,
 }
@@ -83,11 +88,15 @@ async fn progress_for(cluster: &Cluster, name: &str, context: &Context) -> kube:
 
 fn progress(restore: &Restore, cluster: &str) -> Progress {
     let reference = restore.spec.job.cluster_ref.as_ref();
+    if reference.is_none_or(|reference| reference.name != cluster) {
+        return Progress::Awaited;
+    }
     let status = restore.status.as_ref();
-    let status = status.filter(|_| reference.is_some_and(|reference| reference.name == cluster));
+    let has_keys = status.is_some_and(|status| status.keys_restored == Some(true));
     match status.map(|status| status.phase) {
         Some(Phase::Completed) => Progress::Completed,
         Some(Phase::Failed) => Progress::Failed,
+        _ if restore.spec.restores_keys() && !has_keys => Progress::RestoringKeys,
         _ => Progress::Awaited,
     }
 }
@@ -110,5 +119,15 @@ mod tests {
         assert_eq!(progress(&restore("Completed"), "main"), Progress::Completed);
         assert_eq!(progress(&restore("Completed"), "other"), Progress::Awaited);
         assert_eq!(progress(&restore("Running"), "main"), Progress::Awaited);
+    }
+
+    #[test]
+    fn the_secrets_of_a_backup_are_awaited_until_they_are_restored() {
+        let mut restore = restore("Running");
+        let passphrase = json!({"name": "pass", "key": "passphrase"});
+        restore.spec.job.passphrase_secret_ref = serde_json::from_value(passphrase).unwrap();
+        assert_eq!(progress(&restore, "main"), Progress::RestoringKeys);
+        restore.status.as_mut().unwrap().keys_restored = Some(true);
+        assert_eq!(progress(&restore, "main"), Progress::Awaited);
     }
 }
