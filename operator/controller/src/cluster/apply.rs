@@ -257,7 +257,7 @@ impl<'a> Target<'a> {
 
     /// Applies the Services of single brokers, and deletes the others. Returns why some could not be applied.
     ///
-    /// A dry run cannot show that all of them fit into a quota, so a later failure must not stop the care of the brokers.
+    /// One that exceeds a quota must stop neither the care of the brokers nor later changes of the spec.
     async fn broker_services(
         mut self,
         desired: Vec<Service>,
@@ -271,7 +271,11 @@ impl<'a> Target<'a> {
         for service in desired {
             let name = service.name_any();
             if let Err(error) = self.ensure(service).await {
-                if self.mode == Mode::DryRun {
+                let is_forbidden = matches!(
+                    &error,
+                    Error::Request { source, .. } if matches!(&**source, kube::Error::Api(status) if status.code == 403)
+                );
+                if self.mode == Mode::DryRun && !is_forbidden {
                     return Err(error);
                 }
                 failed.insert(name, chain(&error));
