@@ -278,6 +278,10 @@ impl Target {
         settings: &JobSettings,
     ) -> Result<Files, Halt> {
         let (cluster, mut files) = (&self.cluster, Files::new());
+        if !cluster.is_served {
+            let message = format!("Cluster {} has no endpoints yet", cluster.id());
+            return Err(Halt::pending(Reason::ClusterNotReady, message));
+        }
         if !cluster.encrypts {
             return Ok(files);
         }

@@ -25,6 +25,8 @@ pub struct ClusterView {
     pub is_served: bool,
     /// Whether client connections use TLS now, which can differ from the spec until brokers restart.
     pub encrypts: bool,
+    /// The same for leafnode connections.
+    pub encrypts_leafnodes: bool,
     /// Whether clients must present certificates.
     pub verifies: bool,
     /// The revisions of the certificates whose CAs are copied into Users' Secrets.
@@ -80,6 +82,9 @@ impl ClusterView {
             name,
             is_served: served_url(object).is_some(),
             encrypts: served_url(object).is_some_and(|url| url.starts_with("tls:")),
+            encrypts_leafnodes: served["leafnode"]
+                .as_str()
+                .is_some_and(|url| url.starts_with("tls:")),
             verifies: served["clientVerify"]
                 .as_bool()
                 .unwrap_or(tls["verify"] == true),

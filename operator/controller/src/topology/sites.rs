@@ -75,6 +75,7 @@ struct SiteInputs {
     /// The TLS settings of the operator's connections.
     tls: Option<Tls>,
     has_mqtt_certificate: bool,
+    encrypts_leafnodes: bool,
     certificate_revisions: Vec<String>,
     seeds: [reconcile::Secret; 2],
 }
@@ -105,6 +106,7 @@ impl Sites {
             && known.connection_details.url == cluster.url()
             && known.connection_details.mqtt_url == cluster.mqtt_url()
             && known.inputs.certificate_revisions == cluster.certificate_revisions
+            && known.inputs.encrypts_leafnodes == cluster.encrypts_leafnodes
             && (known.inputs.has_mqtt_certificate || !cluster.encrypts_mqtt())
         {
             return Ok(Arc::clone(known));
@@ -197,10 +199,13 @@ impl Sites {
         };
         // Revocations must not wait for the MQTT certificate.
         let mqtt = presented.remove(&Listener::Mqtt).map(|mqtt| mqtt.authority);
+        // A remote that has this CA requires TLS, so it must not get it while the change is staged.
+        presented.retain(|_, _| cluster.encrypts_leafnodes);
         let leafnode = presented.remove(&Listener::Leafnode).map(|it| it.authority);
         let [operator, system] = <[_; 2]>::try_from(seeds).map_err(|_| no_keys(cluster))?;
         Ok(SiteInputs {
             has_mqtt_certificate: mqtt.is_some(),
+            encrypts_leafnodes: cluster.encrypts_leafnodes,
             certificate_revisions: cluster.certificate_revisions.clone(),
             connection_details: ConnectionDetails {
                 url: cluster.url(),

@@ -67,6 +67,10 @@ impl Reconciliation<'_> {
             let message = format!("Cluster {id} is hibernated");
             return Err(Health::new(State::Paused, Reason::Hibernated, message));
         }
+        if !cluster.is_served {
+            let message = format!("Cluster {id} has no endpoints yet");
+            return Err(Health::waiting(Reason::ClusterNotReady, message));
+        }
         if cluster.verifies && self.bridge.spec.client_certificate_secret_name.is_none() {
             let message = format!(
                 "Cluster {id} requires client certificates; set clientCertificateSecretName"
