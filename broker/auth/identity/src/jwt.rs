@@ -7,6 +7,7 @@
 mod account;
 mod callout;
 mod canonical;
+pub mod deletion;
 mod exchange;
 mod faults;
 mod generic;

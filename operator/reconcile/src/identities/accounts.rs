@@ -350,11 +350,9 @@ async fn publish(
         let policy = crate::plan::Blocked::Policy(desired.policies.management);
         return Ok((Verdict::of_blocked(policy), diff));
     }
-    let token = registry.sign(claims, served)?;
-    let pushed = registry.push(token.clone()).await;
+    let pushed = registry.publish(claims, served).await;
     registry.account_tags.forget(&claims.subject).await;
-    pushed?;
-    keep_token(registry, &desired.place.id, token).await?;
+    keep_token(registry, &desired.place.id, pushed?).await?;
     let is_same_spec = kept.is_some_and(|kept| hash(kept) == hash(claims));
     Ok(match served {
         Some(_) if is_same_spec => (Verdict::Changed(Action::Corrected), diff),
@@ -458,8 +456,9 @@ async fn try_delete(
     let key = load(registry.store, &place.key).await?;
     // Revoke all users first, because the account can return: through a user-provided seed, or from a broker that is down now.
     let mut open = registry.open_ledger(&account).await?;
-    if let Some(served) = registry.lookup(&account).await? {
-        open.ledger.revocations.absorb(&served);
+    let served = registry.lookup_all(&account).await?;
+    for claims in &served {
+        open.ledger.revocations.absorb(claims);
     }
     for user in open.ledger.users() {
         open.ledger.revoke(&user, registry.now_s());
@@ -468,8 +467,12 @@ async fn try_delete(
     let operator = &registry.roots.operator;
     let mut request = GenericClaims::new(&operator.public_key());
     request.body = Generic(BTreeMap::from([("accounts".to_owned(), json!([&account]))]));
-    let now_s = registry.environment.now().as_second();
-    let token = request.encode(operator, now_s).map_err(RootsError::from)?;
+    // Brokers refuse a deletion that is older than the account's JWT, which may be dated ahead.
+    let newest_s = served.last().map_or(0, |claims| claims.issued_at_s);
+    let issued_at_s = registry.now_s().max(newest_s);
+    let token = request
+        .encode(operator, issued_at_s)
+        .map_err(RootsError::from)?;
     registry
         .claims_request("$SYS.REQ.CLAIMS.DELETE", token)
         .await?;

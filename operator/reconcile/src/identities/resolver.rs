@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use identity::jwt::AccountClaims;
+use identity::jwt::{AccountClaims, deletion};
 
 use super::{Error, Registry};
 use crate::bootstrap::RootsError;
@@ -54,6 +54,28 @@ impl Registry<'_> {
 
     pub(super) async fn push(&self, token: String) -> Result<(), Error> {
         Ok(self.claims_request(CLAIMS_UPDATE, token).await?)
+    }
+
+    /// Signs and pushes the claims of an account that should exist, and returns the token. If the account was deleted at
+    /// or after the token's issue time, pushes them once more, dated after the deletion.
+    pub(super) async fn publish(
+        &self,
+        claims: &AccountClaims,
+        replaced: Option<&AccountClaims>,
+    ) -> Result<String, Error> {
+        let token = self.sign(claims, replaced)?;
+        let pushed = self.claims_request(CLAIMS_UPDATE, token.clone()).await;
+        if let Err(RequestError::Refused { description, .. }) = &pushed
+            && let Some(deleted_at_s) = deletion::time_in(description)
+        {
+            let token = claims
+                .encode(&self.roots.operator, deleted_at_s.saturating_add(1))
+                .map_err(RootsError::from)?;
+            self.push(token.clone()).await?;
+            return Ok(token);
+        }
+        pushed?;
+        Ok(token)
     }
 
     pub(super) async fn claims_request(
