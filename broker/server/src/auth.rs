@@ -363,7 +363,7 @@ mod tests {
     /// A bcrypt hash of an arbitrary password, at the minimum cost.
     const HASH: &str = "$2a$04$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy";
 
-    async fn gate(token: &str) -> Gate {
+    fn gate(token: &str) -> Gate {
         let mut options = Options::default();
         options.authorization.token = Some(token.to_owned());
         let rules = Authenticator::new(auth_rules::rules(
@@ -371,8 +371,9 @@ mod tests {
             Vec::new(),
             &TokenIssuers::default(),
         ));
+        let jwts = resolver::Snapshot::compile(&options, &rules, None).unwrap();
         let rules: CurrentRules = Arc::new(arc_swap::ArcSwap::from_pointee(rules));
-        let accounts = Resolver::open(&options, rules.clone()).await.unwrap();
+        let accounts = Resolver::new(rules.clone(), jwts);
         let key = KeyPair::from_entropy(Kind::Server, [0; 32]);
         Gate::new(
             rules,
@@ -398,7 +399,7 @@ mod tests {
 
     /// Whether a login completes while all hashing permits are taken.
     async fn is_decided(token: &str) -> bool {
-        let gate = gate(token).await;
+        let gate = gate(token);
         let cores = std::thread::available_parallelism().unwrap().get();
         let _others =
             futures::future::join_all((0..cores).map(|_| gate.hashing.acquire("", true))).await;
@@ -414,7 +415,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_callout_names_the_cluster_and_is_skipped_for_a_full_account() {
-        let gate = gate("secret").await;
+        let gate = gate("secret");
         let issuer = KeyPair::from_entropy(Kind::Account, [1; 32]).public_key();
         let rules = Rules {
             shared: Some(SharedSecret::Token("secret".to_owned())),
@@ -458,7 +459,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_connected_client_is_hashed_again_only_if_its_hash_changes() {
-        let same = gate("$2a$04$bCRyqzs1oZfwJZeCqV/C0eEgEBWdpuz/Rq8kNIAHMsJizz6Uz2m4y").await;
+        let same = gate("$2a$04$bCRyqzs1oZfwJZeCqV/C0eEgEBWdpuz/Rq8kNIAHMsJizz6Uz2m4y");
         let mut request = anonymous_request();
         request.options.auth_token = "s3cr3t".to_owned();
         request.login = Some(same.resolve_login(request.clone()).await.unwrap());
@@ -469,7 +470,7 @@ mod tests {
             let login = futures::FutureExt::now_or_never(same.resolve_login(request.clone()));
             request.login = Some(login.expect("no wait for a permit").unwrap());
         }
-        let changed = gate(HASH).await.resolve_login(request).await;
+        let changed = gate(HASH).resolve_login(request).await;
         assert_eq!(changed.err(), Some(AuthError::Refused));
     }
 

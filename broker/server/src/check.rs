@@ -3,13 +3,12 @@
 use anyhow::Context;
 use identity::nkey::{KeyPair, Kind};
 use pki::ocsp::Staples;
-use resolver::Backend;
 use settings::flags::Flags;
-use settings::options::{OcspMode, Resolver};
+use settings::options::OcspMode;
 use settings::{Options, Source};
 
 use crate::trust::Trust;
-use crate::{accounts, archive, logging, monitoring, operators, routes, start, warnings};
+use crate::{accounts, archive, logging, monitoring, routes, start, warnings};
 
 /// A configuration that start-up accepts.
 pub struct Valid {
@@ -46,22 +45,14 @@ pub fn configuration(flags: &Flags, source: &Source<'_>) -> anyhow::Result<Valid
 async fn dry_run(mut options: Options) -> anyhow::Result<()> {
     logging::check(&options.logging)?;
     start::refuse_unsupported(&options)?;
-    let operators = operators::read(&options)?;
-    operators::complete(&mut options, &operators)?;
 
-    // Resolvers and OCSP stapling use the disk and the network: check them, then go on without.
-    Backend::check(&options)?;
+    // OCSP stapling uses the disk and the network: check it, then go on without.
     Staples::check(&options)?;
-    let fetches_accounts = !matches!(options.resolver, None | Some(Resolver::Memory));
-    options.resolver = options.resolver.and(Some(Resolver::Memory));
     options.ocsp.mode = OcspMode::Never;
 
     let server_key = KeyPair::from_entropy(Kind::Server, rand::random());
     let server_id = server_key.public_key();
-    let trust = Trust::open(&mut options, server_key).await?;
-    start::refuse_missing_system_account(&options, |account| {
-        fetches_accounts || trust.resolver.may_resolve(account)
-    })?;
+    let trust = Trust::open(&mut options, server_key, true).await?;
     let hub = trust.open_hub(&options, server_id)?;
     accounts::create(&options, &hub)?;
     if options.jetstream.enabled

@@ -140,14 +140,11 @@ mod tests {
             operators: vec![OperatorClaims::new(&operator.public_key())],
             ..Rules::default()
         };
-        let rules = Arc::new(arc_swap::ArcSwap::from_pointee(Authenticator::new(rules)));
-        let resolver = Resolver::open(&options, rules).await.unwrap();
-        resolver
-            .save(
-                &claims.encode(&operator, pki::now_s()).unwrap(),
-                resolver::Replace::Always,
-            )
-            .unwrap();
+        let rules = Authenticator::new(rules);
+        let jwt = claims.encode(&operator, pki::now_s()).unwrap();
+        options.resolver_preload.insert(account(2), jwt);
+        let jwts = resolver::Snapshot::compile(&options, &rules, None).unwrap();
+        let resolver = Resolver::new(Arc::new(ArcSwap::from_pointee(rules)), jwts);
         let hub = Hub::new(sockets::Options::default(), Arc::new(sockets::AllowAll));
         let switch = Switch::new(&hub, Running::default());
         let claims = Claims::watch(&options, &hub, switch.running(), &resolver);

@@ -12,7 +12,6 @@ use monitor::Sources;
 use parking_lot::Mutex;
 use pki::ocsp::Staples;
 use pki::tls;
-use resolver::Backend;
 use resolver::service::ClaimsService;
 use rustls::ServerConfig;
 use settings::flags::Flags;
@@ -112,8 +111,7 @@ struct Prepared {
     leafnodes: LeafOptions,
     gateway: Option<GatewayOptions>,
     authorities: Authorities,
-    /// The new source of account JWTs, if it has changed.
-    place: Option<Backend>,
+    jwts: resolver::Snapshot,
 }
 
 impl Reloader {
@@ -160,7 +158,8 @@ impl Reloader {
         if self.parts.monitoring.is_some() {
             prepared.monitoring = Some(https::config(after.tls.as_ref())?);
         }
-        prepared.place = wait_for(Backend::open_if_changed(&before, &after, &trust.rules))?;
+        let rules = trust.rules.load_full();
+        wait_for(prepared.jwts.load(&rules, Some(&*trust.resolver)))?;
         let staples = wait_for(Staples::get(&after));
         self.parts.files.write(&after)?;
         self.parts.log.apply(&after.logging)?;
@@ -183,6 +182,8 @@ impl Reloader {
         }
         tracing::info!("Reloaded server configuration ({})", new.config_digest);
         *configured = new;
+        drop(configured);
+        trust.resolver.save_pending();
         Ok(())
     }
 
@@ -273,7 +274,7 @@ impl Reloader {
             .trust
             .token_issuers
             .store(Arc::new(prepared.token_issuers));
-        self.apply_to_accounts(before, after, prepared.rules, prepared.place);
+        self.apply_to_accounts(before, after, prepared.rules, prepared.jwts);
         // After the accounts, which new remotes may be bound to.
         parts.hub.leaves.set_options(prepared.leafnodes);
         if let Some(gateway) = prepared.gateway {
@@ -294,7 +295,7 @@ impl Reloader {
         before: &Options,
         after: &Options,
         rules: Option<Authenticator>,
-        place: Option<Backend>,
+        jwts: resolver::Snapshot,
     ) {
         let Parts { hub, trust, .. } = &self.parts;
         // The accounts were validated when the options were read.
@@ -312,12 +313,11 @@ impl Reloader {
             let engine = self.parts.jetstream.running().get();
             log_error(accounts::update(before, after, hub, engine.as_ref()));
         }
-        let is_moved = place.is_some();
-        log_error(trust.resolver.reload(after, place));
+        let is_retyped = trust.resolver.install(jwts);
         if is_switched {
             self.parts.claims.reapply(after, &trust.resolver);
         }
-        if is_moved && system_account::is_enabled(after) {
+        if is_retyped && system_account::is_enabled(after) {
             let system_account = system_account::name(after);
             let resolver = trust.resolver.clone();
             ClaimsService::start(resolver, hub, &self.parts.sources, &system_account);
@@ -381,6 +381,6 @@ fn prepare(options: &Options, plan: &Plan, trust: &Trust) -> anyhow::Result<Prep
         leafnodes: leafnodes::hub_options(options, ocsp_registry)?,
         gateway: gateways::hub_options(options)?,
         authorities: Authorities::read(options)?,
-        place: None,
+        jwts: resolver::Snapshot::compile(options, &trust.rules.load(), Some(&*trust.resolver))?,
     })
 }

@@ -5,7 +5,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use identity::authenticator::GLOBAL_ACCOUNT;
 use identity::nkey::{KeyPair, Kind};
 use resolver::service::ClaimsService;
 use settings::flags::Flags;
@@ -47,8 +46,8 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     descriptors::raise_limit(configured.limits.max_connections as u64);
 
     let mut options = configured.clone();
-    let trust = Trust::open(&mut options, server_key).await?;
-    refuse_missing_system_account(&options, |account| trust.resolver.may_resolve(account))?;
+    let trust = Trust::open(&mut options, server_key, false).await?;
+    trust.resolver.save_pending();
     let mut listeners = Listeners::reserve(&mut options).await?;
     let preparing = options.clone();
     let preparing = tokio::task::spawn_blocking(move || Import::prepare(&preparing));
@@ -191,25 +190,6 @@ pub(crate) fn refuse_unsupported(options: &Options) -> anyhow::Result<()> {
     old_store::refuse_pin(options)
 }
 
-/// Fails if the configured system account does not exist: no system request could reach the server.
-pub(crate) fn refuse_missing_system_account(
-    options: &Options,
-    has_jwt: impl Fn(&str) -> bool,
-) -> anyhow::Result<()> {
-    let Some(name) = &options.system_account else {
-        return Ok(());
-    };
-    let is_configured = options.accounts.iter().any(|account| account.name == *name);
-    if is_configured || name == GLOBAL_ACCOUNT || has_jwt(name) {
-        return Ok(());
-    }
-    let remedy = match options.has_account_jwts() {
-        false => "add it to accounts, or remove system_account",
-        true => "add its JWT to resolver_preload",
-    };
-    bail!("error resolving system account: account missing: {name:?}; {remedy}")
-}
-
 fn log_banner(options: &Options, server_id: &str) {
     tracing::info!("Starting nats-server");
     tracing::info!(
@@ -344,32 +324,4 @@ async fn run_lame_duck(system: &OnceLock<SystemServices>, parts: &Parts) {
         engine.leave().await;
     }
     hub.lame_duck().await;
-}
-
-#[cfg(test)]
-mod tests {
-    use settings::options::Account;
-
-    use super::*;
-
-    #[test]
-    fn the_system_account_must_exist() {
-        let account = |name: &str| Account {
-            name: name.to_owned(),
-            ..Account::default()
-        };
-        let mut options = Options {
-            accounts: vec![account("A")],
-            ..Options::default()
-        };
-        let check = |options: &Options, has_jwt: bool| {
-            refuse_missing_system_account(options, |_| has_jwt).is_ok()
-        };
-        assert!(check(&options, false));
-        for (name, is_there) in [("A", true), (GLOBAL_ACCOUNT, true), ("$SYS", false)] {
-            options.system_account = Some(name.to_owned());
-            assert_eq!(check(&options, false), is_there, "{name}");
-            assert!(check(&options, true), "{name}");
-        }
-    }
 }

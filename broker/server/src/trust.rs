@@ -39,13 +39,22 @@ pub struct Trust {
 impl Trust {
     /// Reads the operator and account JWTs, and fetches OCSP staples. Unset `options` are filled from the operators'
     /// claims.
-    pub async fn open(options: &mut Options, server_key: KeyPair) -> anyhow::Result<Trust> {
+    pub async fn open(
+        options: &mut Options,
+        server_key: KeyPair,
+        is_dry_run: bool,
+    ) -> anyhow::Result<Trust> {
         let operators = operators::read(options)?;
         operators::complete(options, &operators)?;
         let issuers = TokenIssuers::new(&options.token_issuers, &TokenIssuers::default())?;
         let rules = Authenticator::new(auth_rules::rules(options, operators, &issuers));
+        let mut jwts = resolver::Snapshot::compile(options, &rules, None)?;
+        crate::system_account::refuse_missing(options, |account| jwts.may_resolve(account))?;
+        if !is_dry_run {
+            jwts.load(&rules, None).await?;
+        }
         let rules: CurrentRules = Arc::new(ArcSwap::from_pointee(rules));
-        let resolver = Resolver::open(options, rules.clone()).await?;
+        let resolver = Resolver::new(rules.clone(), jwts);
         let revoked = Arc::new(Notify::new());
         let stapling = Staples::get(options).await?.install(&revoked);
         let ocsp_registry = Registry::new(options);
@@ -92,6 +101,7 @@ impl Trust {
         let issuers = self.token_issuers.clone();
         sources.show_trust(move || TrustStats {
             pinned_account_fails: resolver.pinned_account_fails.load(Ordering::Relaxed),
+            unsaved_accounts: resolver.unsaved_accounts().len() as u64,
             ocsp_peer_cache: ocsp_registry.stats().map(ocsp_cache_stats),
             token_issuers: issuers.load().stats(),
         });

@@ -2,7 +2,7 @@
 //! them says so and does not start: an option must never be ignored, least of all one of security. Whoever writes
 //! configurations for servers finds out here before they do.
 
-use crate::options::{Account, ClusterTraffic, JetStream, Options};
+use crate::options::{Account, ClusterTraffic, DirectoryKind, JetStream, Options, Resolver};
 
 /// The signature algorithms that are verified: those of version 1 and version 2 JWTs.
 pub(crate) const ED25519: [&str; 2] = ["ed25519", "ed25519-nkey"];
@@ -31,7 +31,16 @@ pub fn without_effect(options: &Options) -> Vec<String> {
         .any(|name| !ED25519.contains(&name.as_str()));
     let excludes_version_1 =
         !algorithms.is_empty() && algorithms.iter().all(|name| name != "ed25519");
+    let bounds_cache = matches!(
+        &options.resolver,
+        Some(Resolver::Directory { kind: DirectoryKind::Cache, limit, ttl, .. }) if limit.is_some() || ttl.is_some()
+    );
     let idle = [
+        (
+            bounds_cache,
+            "resolver limit or ttl",
+            "a cache stores every account, as a full resolver does",
+        ),
         (
             has_others || excludes_version_1,
             "allowed_algorithms",

@@ -9,6 +9,8 @@ use serde::Serialize;
 pub struct TrustStats {
     /// Clients refused because their account is not among the pinned ones.
     pub pinned_account_fails: u64,
+    /// Accounts whose JWT or deletion is in effect but could not be stored yet.
+    pub unsaved_accounts: u64,
     pub ocsp_peer_cache: Option<OcspCacheStats>,
     pub token_issuers: Vec<TokenIssuerStats>,
 }

@@ -1,103 +1,81 @@
-//! The JWT source and store of one resolver type.
+//! The settings of a resolver: its source of JWTs and its store. A reload replaces them as a whole.
 
+use std::collections::BTreeMap;
 use std::mem::discriminant;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::bail;
+use identity::Authenticator;
 use identity::jwt::{AccountClaims, OperatorLimits};
-use parking_lot::Mutex;
 use settings::Options;
-use settings::options::{self, DirectoryKind};
-use storage::fs::DiskFs;
+use settings::options::Resolver;
 
-use super::source::Source;
-use super::store::{Store, StoreConfig};
-use crate::CurrentRules;
+use crate::source::Source;
+use crate::store::Store;
+use crate::version::is_account;
 
-/// The parts of a resolver that depend on its type. A reload may replace them as a whole.
+/// Default interval at which servers synchronize their JWTs.
+pub const SYNC_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The parts of a resolver that its configuration decides.
 pub struct Backend {
-    pub(super) source: Source,
-    pub(super) store: Option<Mutex<Store>>,
-    /// The store holds only some of the accounts.
-    pub(super) is_cache: bool,
+    pub source: Source,
+    pub store: Option<Store>,
+    pub system_account: Option<String>,
     /// Placeholder claims for the system account until its JWT is known, so that a user can connect
     /// to push the first JWT.
-    pub(super) bootstrap: Option<Arc<AccountClaims>>,
+    pub bootstrap: Option<Arc<AccountClaims>>,
+    /// Interval at which this server synchronizes its JWTs with the others.
+    pub sync_interval: Duration,
+    /// `resolver_preload`, to recognize the entries that a reload changes.
+    pub preload: BTreeMap<String, String>,
 }
 
 impl Backend {
     /// Validates the options without creating a directory or sending a request.
-    pub fn check(settings: &Options) -> anyhow::Result<()> {
-        source(settings).map(drop)
-    }
-
-    /// Opens the configured backend, and checks that a URL resolver is reachable.
-    pub async fn open(settings: &Options, rules: &CurrentRules) -> anyhow::Result<Backend> {
-        let source = source(settings)?;
-        source.check().await?;
-        let store = match StoreConfig::of(settings) {
-            Some((dir, config)) => Some(Store::open(Arc::new(DiskFs), dir.clone(), config)?),
-            None => None,
-        };
+    pub fn new(settings: &Options, rules: &Authenticator) -> anyhow::Result<Backend> {
+        let source = Source::new(settings)?;
+        if matches!(source, Source::Url(_)) && !settings.resolver_preload.is_empty() {
+            bail!("resolver_preload requires a writable resolver, not a URL resolver");
+        }
         let bootstrap = match &source {
             Source::Memory => None,
             _ => bootstrap(settings, rules),
         };
+        let sync_interval = match &settings.resolver {
+            Some(Resolver::Directory { interval, .. }) => interval.unwrap_or(SYNC_INTERVAL),
+            _ => SYNC_INTERVAL,
+        };
         Ok(Backend {
             source,
-            is_cache: store.as_ref().is_some_and(|store| !store.is_full_mode()),
-            store: store.map(Mutex::new),
+            store: Store::of(settings),
+            system_account: settings.system_account.clone(),
             bootstrap,
+            sync_interval,
+            preload: settings.resolver_preload.clone(),
         })
     }
 
-    /// Opens the backend for `settings`, or returns `None` if it is the same as for `before`.
-    pub async fn open_if_changed(
-        before: &Options,
-        settings: &Options,
-        rules: &CurrentRules,
-    ) -> anyhow::Result<Option<Backend>> {
-        let is_same = match (&before.resolver, &settings.resolver) {
-            (Some(old), Some(new)) => {
-                discriminant(old) == discriminant(new) && directory(old) == directory(new)
-            }
-            (old, new) => old.is_none() && new.is_none(),
-        };
-        match is_same {
-            true => Ok(None),
-            false => Backend::open(settings, rules).await.map(Some),
-        }
+    /// Whether only the preloaded accounts exist.
+    pub fn is_memory(&self) -> bool {
+        matches!(self.source, Source::Memory)
     }
 
-    /// Whether this is a full resolver, which stores the JWTs of all accounts on disk.
-    pub(super) fn is_full(&self) -> bool {
-        self.store.is_some() && !self.is_cache
+    pub fn has_type_of(&self, other: &Backend) -> bool {
+        discriminant(&self.source) == discriminant(&other.source)
     }
-}
 
-fn source(settings: &Options) -> anyhow::Result<Source> {
-    let source = Source::new(settings)?;
-    if matches!(source, Source::Url(_)) && !settings.resolver_preload.is_empty() {
-        bail!("resolver_preload requires a writable resolver, not a URL resolver");
-    }
-    Ok(source)
-}
-
-fn directory(resolver: &options::Resolver) -> Option<(DirectoryKind, &Path)> {
-    match resolver {
-        options::Resolver::Directory { kind, dir, .. } => Some((*kind, dir)),
-        options::Resolver::Memory | options::Resolver::Url(_) => None,
+    pub fn directory(&self) -> Option<&Path> {
+        self.store.as_ref().map(|store| store.directory.as_path())
     }
 }
 
 /// Placeholder claims for the system account, in which only the account's own key signs users.
-fn bootstrap(settings: &Options, rules: &CurrentRules) -> Option<Arc<AccountClaims>> {
+fn bootstrap(settings: &Options, rules: &Authenticator) -> Option<Arc<AccountClaims>> {
     let account = settings.system_account.as_deref()?;
-    let rules = rules.load();
-    let operator = rules
-        .only_operator()
-        .filter(|_| super::is_account(account))?;
+    let operator = rules.only_operator().filter(|_| is_account(account))?;
     let mut claims = AccountClaims::new(account);
     claims.issuer = operator.to_owned();
     claims.body.limits = OperatorLimits::unlimited();

@@ -1,26 +1,29 @@
 //! Account JWTs in operator mode: fetching, storage and updates at run time.
 //!
-//! - This module: the active JWTs. Logins are validated against them, and the hub and JetStream
-//!   apply their changes.
-//! - [`backend`]: the source and store of the configured resolver type.
-//! - [`store`]: JWTs as files.
-//! - [`source`]: fetches JWTs that are not known locally.
-//! - [`service`]: the claims requests that users and other servers send in the system account.
+//! - This module: the version of each account that is in effect. Logins are validated against these, and the hub and
+//!   JetStream apply their changes.
+//! - [`version`]: JWTs and deletions, and which of two is newer.
+//! - [`snapshot`]: compiles and installs a configuration, whose settings are a [`backend`].
+//! - [`saving`] and [`store`]: versions as files.
+//! - [`fetching`] and [`source`]: JWTs that are not known locally.
+//! - [`service`] and [`packs`]: the claims requests that users and other servers send in the system account.
 
 mod backend;
+mod fetching;
+mod packs;
+mod saving;
 pub mod service;
+mod snapshot;
 mod source;
 mod store;
+mod version;
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, bail};
 use arc_swap::ArcSwap;
-use futures::FutureExt;
-use futures::future::{BoxFuture, Shared};
 use identity::authenticator::AccountLookup;
 use identity::jwt::{self, AccountClaims, GenericClaims};
 use jiff::Timestamp;
@@ -28,41 +31,36 @@ use jiff::tz::TimeZone;
 use monitor::AccountToken;
 use parking_lot::{Mutex, RwLock};
 use pki::now_s;
-use settings::options;
-use sha2::{Digest, Sha256};
 use sockets::SubscriptionId;
+
+use backend::Backend;
+use fetching::Fetch;
+pub use snapshot::Snapshot;
+use source::Peers;
+use version::Version;
 
 /// The current login rules, which a reload replaces.
 pub type CurrentRules = Arc<arc_swap::ArcSwap<identity::Authenticator>>;
-pub use backend::Backend;
-use source::Source;
-use store::StoreConfig;
 
 /// Called with an account's public key and its new claims, or with `None` when it is deleted.
 pub type ChangeListener = Box<dyn Fn(&str, Option<&AccountClaims>) + Send + Sync>;
 
-/// The SHA-256 hash of a JWT, or the XOR of the hashes of a set of JWTs.
-type JwtHash = [u8; 32];
-
-/// Maximum number of concurrent fetches. A client that needs another is refused and has to retry.
-const MAX_FETCHES: usize = 256;
-/// Default interval at which servers synchronize their JWTs.
-const SYNC_INTERVAL: Duration = Duration::from_secs(60);
-/// Maximum number of exporting accounts fetched for one importing account.
-const MAX_EXPORTERS: usize = 256;
+/// The context of a failed write, for the user who made the change.
+const NOT_STORED: &str = "the change is in effect but not stored yet, the server retries the write";
 
 /// The account JWTs known to this server.
 pub struct Resolver {
     rules: CurrentRules,
     backend: ArcSwap<Backend>,
-    /// Subscriptions of the claims service for the current backend.
+    peers: Peers,
+    /// Subscriptions of the current claims service.
     subscriptions: Mutex<Vec<SubscriptionId>>,
-    /// Interval at which this server synchronizes its JWTs with the others.
-    sync_interval: Mutex<Duration>,
-    jwts: RwLock<BTreeMap<String, ActiveJwt>>,
-    /// Held from reading or changing a JWT's file until `jwts` agrees with it, so that a reload cannot undo an update.
-    /// The store's own lock cannot be held that long, because listeners and logins may need it.
-    files: Mutex<()>,
+    /// Number of claims services that have been started. Only the last one runs.
+    service_count: AtomicU64,
+    /// The version in effect, by account.
+    versions: RwLock<BTreeMap<String, Version>>,
+    /// Held during a change of the store, so that an older version cannot overwrite a newer one.
+    writing: Mutex<()>,
     /// Locked for the whole of a change, so that listeners see changes in the order they were
     /// applied.
     listeners: Mutex<Vec<ChangeListener>>,
@@ -71,152 +69,47 @@ pub struct Resolver {
     pub pinned_account_fails: AtomicU64,
 }
 
-type Fetch = Shared<BoxFuture<'static, bool>>;
-
-#[derive(Clone)]
-struct ActiveJwt {
-    text: Arc<str>,
-    claims: Arc<AccountClaims>,
-    hash: JwtHash,
-    since: SystemTime,
-}
-
-/// Whether a JWT replaces one that was issued later.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Replace {
-    /// The caller requires exactly this JWT.
-    Always,
-    UnlessOlder,
-}
-
-impl ActiveJwt {
-    /// Whether this JWT is kept instead of being replaced by `other`.
-    fn supersedes(&self, other: &AccountClaims, policy: Replace) -> bool {
-        policy == Replace::UnlessOlder && self.claims.issued_at_s > other.issued_at_s
-    }
-}
-
 impl Resolver {
-    /// Loads the preloaded and stored JWTs, and checks that a URL resolver is reachable.
-    pub async fn open(
-        settings: &settings::Options,
-        rules: CurrentRules,
-    ) -> anyhow::Result<Arc<Self>> {
-        let backend = Backend::open(settings, &rules).await?;
+    /// A resolver with this snapshot installed.
+    pub fn new(rules: CurrentRules, snapshot: Snapshot) -> Arc<Self> {
         let resolver = Resolver {
             rules,
-            backend: ArcSwap::from_pointee(backend),
+            backend: ArcSwap::new(snapshot.backend.clone()),
+            peers: Peers::default(),
             subscriptions: Mutex::default(),
-            sync_interval: Mutex::new(sync_interval(settings)),
-            jwts: RwLock::default(),
-            files: Mutex::default(),
+            service_count: AtomicU64::new(0),
+            versions: RwLock::default(),
+            writing: Mutex::default(),
             listeners: Mutex::default(),
             fetches: Mutex::default(),
             pinned_account_fails: AtomicU64::new(0),
         };
-        resolver.read_directory()?;
-        resolver.preload(&settings.resolver_preload)?;
-        Ok(Arc::new(resolver))
-    }
-
-    /// Loads the JWTs of a reloaded configuration and those that changed on disk. `new_backend`
-    /// replaces the backend if it changed.
-    pub fn reload(
-        &self,
-        settings: &settings::Options,
-        new_backend: Option<Backend>,
-    ) -> anyhow::Result<()> {
-        if let Some(backend) = new_backend {
-            self.backend.store(Arc::new(backend));
-        }
-        let backend = self.backend();
-        if matches!(backend.source, Source::Memory) {
-            let is_removed = |account: &&String| !settings.resolver_preload.contains_key(*account);
-            let removed: Vec<String> = self
-                .jwts
-                .read()
-                .keys()
-                .filter(is_removed)
-                .cloned()
-                .collect();
-            for account in removed {
-                self.remove(&account);
-            }
-        }
-        backend.source.reload(settings)?;
-        *self.sync_interval.lock() = sync_interval(settings);
-        if let (Some(store), Some((_, config))) = (&backend.store, StoreConfig::of(settings)) {
-            store.lock().set_config(config);
-        }
-        self.read_directory()?;
-        self.preload(&settings.resolver_preload)
-    }
-
-    /// Loads `resolver_preload`. A JWT that fails validation is skipped, so that other accounts
-    /// still work.
-    fn preload(&self, jwts: &BTreeMap<String, String>) -> anyhow::Result<()> {
-        for (account, jwt) in jwts {
-            match AccountClaims::decode(jwt.trim()) {
-                Ok(_) | Err(jwt::Error::Incomplete(_)) => {}
-                Err(error) => bail!("preload account error for {account:?}: {error}"),
-            }
-            if let Err(error) = self.verify(jwt.trim()) {
-                tracing::warn!("Account [{account}] has validation issues: {error:#}");
-                continue;
-            }
-            let saved = self.save(jwt, Replace::UnlessOlder);
-            saved.with_context(|| format!("preloaded JWT of account {account}"))?;
-        }
-        Ok(())
-    }
-
-    fn read_directory(&self) -> anyhow::Result<()> {
-        let backend = self.backend();
-        let Some(store) = &backend.store else {
-            return Ok(());
-        };
-        let _files = self.files.lock();
-        // A cache's file is older than the active JWT if the update could not be written.
-        let policy = match backend.is_cache {
-            true => Replace::UnlessOlder,
-            false => Replace::Always,
-        };
-        let jwts = store.lock().read()?;
-        for (file, jwt) in jwts {
-            match self.verify(&jwt) {
-                Ok(claims) => {
-                    let (account, expires_at_s) = (&claims.subject, claims.expires_at_s);
-                    store.lock().register(account, expires_at_s, now_s());
-                    self.activate(&jwt, &claims, policy);
-                }
-                Err(error) => {
-                    tracing::warn!(file = %file.display(), "ignoring account JWT: {error:#}");
-                }
-            }
-        }
-        Ok(())
+        resolver.install(snapshot);
+        Arc::new(resolver)
     }
 
     /// The JWT of an account.
     pub fn jwt(&self, account: &str) -> Option<AccountToken> {
-        let jwts = self.jwts.read();
-        jwts.get(account).map(|jwt| AccountToken {
-            text: jwt.text.to_string(),
-            since: jwt.since,
+        let version = self.version(account)?;
+        (!version.is_deletion()).then(|| AccountToken {
+            text: version.text.to_string(),
+            since: version.since,
         })
-    }
-
-    /// Whether an account's JWT is known or could be fetched.
-    pub fn may_resolve(&self, account: &str) -> bool {
-        !matches!(self.backend().source, Source::Memory) || self.jwts.read().contains_key(account)
-    }
-
-    fn sync_interval(&self) -> Duration {
-        *self.sync_interval.lock()
     }
 
     fn backend(&self) -> Arc<Backend> {
         self.backend.load_full()
+    }
+
+    fn version(&self, account: &str) -> Option<Version> {
+        self.versions.read().get(account).cloned()
+    }
+
+    /// The versions in effect that meet a condition, sorted by account.
+    fn select(&self, condition: impl Fn(&Version) -> bool) -> Vec<Version> {
+        let versions = self.versions.read();
+        let selected = versions.values().filter(|version| condition(version));
+        selected.cloned().collect()
     }
 
     /// Calls `listener` for every known account now, and on every later change.
@@ -235,321 +128,134 @@ impl Resolver {
     }
 
     fn replay(&self, listener: &ChangeListener) {
-        let known: Vec<ActiveJwt> = self.jwts.read().values().cloned().collect();
-        for jwt in known {
-            listener(&jwt.claims.subject, Some(&jwt.claims));
+        for claims in self.accounts() {
+            listener(&claims.subject, Some(&*claims));
         }
     }
 
-    fn verify(&self, jwt: &str) -> anyhow::Result<Arc<AccountClaims>> {
-        let claims = self.rules.load().verify_account(jwt, now_s())?;
-        Ok(Arc::new(claims))
-    }
-
-    /// Activates a verified JWT and notifies the listeners.
-    fn activate(&self, text: &str, claims: &Arc<AccountClaims>, policy: Replace) {
+    /// Puts a version into effect and notifies the listeners, unless the account has this or a newer one. Between JWTs
+    /// of the same second, `wins_tie` decides. Returns whether the version in effect changed.
+    fn activate(&self, version: Version, wins_tie: impl FnOnce(&Version) -> bool) -> bool {
         let listeners = self.listeners.lock();
-        {
-            let mut jwts = self.jwts.write();
-            let known = jwts.get(&claims.subject);
-            if known.is_some_and(|known| *known.text == *text || known.supersedes(claims, policy)) {
-                return;
-            }
-            let jwt = ActiveJwt {
-                text: text.into(),
-                claims: claims.clone(),
-                hash: Sha256::digest(text).into(),
-                since: SystemTime::now(),
-            };
-            jwts.insert(claims.subject.clone(), jwt);
-        }
-        for listener in &*listeners {
-            listener(&claims.subject, Some(claims));
-        }
-    }
-
-    /// Verifies a JWT, writes it to the store if there is one, and activates it.
-    pub fn save(&self, text: &str, policy: Replace) -> anyhow::Result<Arc<AccountClaims>> {
-        let text = text.trim();
-        self.save_verified(text, self.verify(text)?, policy)
-    }
-
-    /// [`Resolver::save`] for a pushed JWT that has been decoded into `claims`.
-    fn save_decoded(&self, text: &str, claims: AccountClaims) -> anyhow::Result<()> {
-        let claims = self.rules.load().accept_account(claims, now_s())?;
-        self.save_verified(text, Arc::new(claims), Replace::UnlessOlder)?;
-        Ok(())
-    }
-
-    fn save_verified(
-        &self,
-        text: &str,
-        claims: Arc<AccountClaims>,
-        policy: Replace,
-    ) -> anyhow::Result<Arc<AccountClaims>> {
-        let _files = self.files.lock();
-        if let Some(store) = &self.backend().store {
-            let account = &claims.subject;
-            let mut store = store.lock();
-            let known = self.jwts.read().get(account).cloned();
-            if known
-                .as_ref()
-                .is_some_and(|known| known.supersedes(&claims, policy))
-            {
-                return Ok(claims);
-            }
-            let is_stored =
-                store.contains(account) && known.is_some_and(|known| *known.text == *text);
-            if !is_stored {
-                store.write(account, text, claims.expires_at_s, now_s())?;
-            }
-        }
-        self.activate(text, &claims, policy);
-        Ok(claims)
-    }
-
-    /// Deletes the accounts named in an operator's request and returns their number.
-    fn delete(&self, request: &GenericClaims, system_account: &str) -> anyhow::Result<usize> {
-        let backend = self.backend();
-        let Some(store) = &backend.store else {
-            bail!("delete must be enabled in server config")
-        };
-        if request.subject != request.issuer {
-            bail!("not self signed");
-        }
-        if !self.rules.load().is_trusted(&request.issuer) {
-            bail!("not trusted");
-        }
-        if request.not_before_s.is_some_and(|start| now_s() < start) {
-            bail!("delete claim is not yet valid");
-        }
-        if request.expires_at_s.is_some_and(|end| end <= now_s()) {
-            bail!("delete claim is expired");
-        }
-        let accounts = request.body.strings("accounts");
-        let accounts = accounts
-            .filter(|names| names.iter().all(|name| is_account(name)))
-            .context("malformed request")?;
-        if accounts.iter().any(|account| account == system_account) {
-            bail!("not allowed to delete system account");
-        }
-        let _files = self.files.lock();
-        for account in &accounts {
-            store.lock().delete(account)?;
-            self.remove(account);
-        }
-        Ok(accounts.len())
-    }
-
-    fn remove(&self, account: &str) {
-        let listeners = self.listeners.lock();
-        if self.jwts.write().remove(account).is_some() {
-            for listener in &*listeners {
-                listener(account, None);
-            }
-        }
-    }
-
-    /// Fetches the JWT of an account that is not, or no longer, known. Returns whether that
-    /// succeeded.
-    pub async fn fetch(self: &Arc<Self>, account: &str) -> bool {
-        if matches!(self.backend().source, Source::Memory) || !is_account(account) {
-            return false;
-        }
-        let fetch = {
-            let mut fetches = self.fetches.lock();
-            match fetches.get(account) {
-                Some(fetch) => fetch.clone(),
-                None if fetches.len() >= MAX_FETCHES => return false,
-                None => {
-                    let (resolver, key) = (self.clone(), account.to_owned());
-                    let fetch = tokio::spawn(async move {
-                        let is_known = resolver.fetch_with_exporters(&key).await;
-                        resolver.fetches.lock().remove(&key);
-                        is_known
-                    });
-                    // The fetch continues if the client that needs it disconnects.
-                    let fetch = fetch
-                        .map(|fetched| fetched.unwrap_or(false))
-                        .boxed()
-                        .shared();
-                    fetches.insert(account.to_owned(), fetch.clone());
-                    fetch
+        let account = version.account.clone();
+        let claims = version.claims.clone();
+        let replaced = {
+            let mut versions = self.versions.write();
+            if let Some(active) = versions.get(&account) {
+                let is_outdated = active.hash == version.hash || active.supersedes(&version);
+                if is_outdated || !(version.supersedes(active) || wins_tie(active)) {
+                    return false;
                 }
             }
+            versions.insert(account.clone(), version)
         };
-        fetch.await
-    }
-
-    /// Fetches, in the background, the unknown accounts that a pushed JWT imports from.
-    fn fetch_exporters(self: &Arc<Self>, claims: &AccountClaims) {
-        let exporters: Vec<String> = self.unknown_exporters(claims).take(MAX_EXPORTERS).collect();
-        if exporters.is_empty() || matches!(self.backend().source, Source::Memory) {
-            return;
-        }
-        let resolver = self.clone();
-        tokio::spawn(async move {
-            for exporter in exporters {
-                resolver.fetch(&exporter).await;
-            }
-        });
-    }
-
-    /// Polls for an account that is expected to appear. A failed fetch is not logged.
-    async fn poll(&self, account: &str) {
-        if let Ok(jwt) = self.backend().source.fetch(account).await
-            && let Err(error) = self.save(&jwt, Replace::UnlessOlder)
-        {
-            tracing::warn!(account, "ignoring account JWT: {error:#}");
-        }
-    }
-
-    /// Fetches an account and the accounts that it imports from.
-    async fn fetch_with_exporters(&self, account: &str) -> bool {
-        let Some(claims) = self.fetch_one(account).await else {
-            return false;
-        };
-        let mut exporters: VecDeque<String> = self.unknown_exporters(&claims).collect();
-        for _ in 0..MAX_EXPORTERS {
-            let Some(exporter) = exporters.pop_front() else {
-                break;
-            };
-            if !self.jwts.read().contains_key(&exporter)
-                && let Some(claims) = self.fetch_one(&exporter).await
-            {
-                exporters.extend(self.unknown_exporters(&claims));
+        if claims.is_some() || replaced.is_some_and(|replaced| !replaced.is_deletion()) {
+            for listener in &*listeners {
+                listener(&account, claims.as_deref());
             }
         }
         true
     }
 
-    async fn fetch_one(&self, account: &str) -> Option<Arc<AccountClaims>> {
-        let backend = self.backend();
-        let fetched = async {
-            let jwt = backend.source.fetch(account).await?;
-            let claims = self.verify(jwt.trim())?;
-            if claims.subject != account {
-                bail!("fetched JWT belongs to account {}", claims.subject);
+    /// Forgets all other accounts.
+    fn retain(&self, accounts: &BTreeSet<String>) {
+        let listeners = self.listeners.lock();
+        for version in self.select(|version| !accounts.contains(&version.account)) {
+            self.versions.write().remove(&version.account);
+            if !version.is_deletion() {
+                for listener in &*listeners {
+                    listener(&version.account, None);
+                }
             }
-            self.save_verified(jwt.trim(), claims, Replace::UnlessOlder)
+        }
+    }
+
+    /// Puts a JWT from a user or another server into effect. The caller saves it.
+    fn accept(&self, version: Version) -> anyhow::Result<()> {
+        let active = self.version(&version.account);
+        match &active {
+            Some(active) if active.supersedes(&version) && active.is_deletion() => {
+                bail!("{}", jwt::deletion::refusal(active.issued_at_s))
+            }
+            Some(active) if active.supersedes(&version) => {
+                bail!("jwt is older than the stored jwt, it must be re-issued")
+            }
+            Some(active) if active.is_live(now_s()) => {}
+            _ if self.is_at_limit() => bail!("jwt store is full"),
+            _ => {}
+        }
+        self.activate(version, |_| true);
+        Ok(())
+    }
+
+    fn is_at_limit(&self) -> bool {
+        let backend = self.backend();
+        let Some(limit) = backend.store.as_ref().and_then(|store| store.limit) else {
+            return false;
         };
-        match fetched.await {
-            Ok(claims) => {
-                if !backend.is_full() {
-                    backend.source.broadcast(&self.packs_of([account]));
-                }
-                Some(claims)
-            }
-            Err(error) => {
-                tracing::warn!(account, "Account fetch failed: {error:#}");
-                None
-            }
-        }
+        let now_s = now_s();
+        let versions = self.versions.read();
+        let live = versions.values().filter(|version| version.is_live(now_s));
+        live.count() >= limit
     }
 
-    fn unknown_exporters<'a>(
-        &'a self,
-        claims: &'a AccountClaims,
-    ) -> impl Iterator<Item = String> + 'a {
-        let exporters = claims.body.imports.iter().map(|import| &import.account);
-        let unknown = exporters.filter(move |account| !self.jwts.read().contains_key(*account));
-        unknown.cloned()
-    }
-
-    /// A hash of all known JWTs, equal on servers that have the same set.
-    fn hash(&self) -> JwtHash {
-        let jwts = self.jwts.read();
-        jwts.values().fold(JwtHash::default(), |mut hash, jwt| {
-            for (sum, byte) in hash.iter_mut().zip(jwt.hash) {
-                *sum ^= byte;
-            }
-            hash
-        })
-    }
-
-    /// JWTs as `account|jwt` lines, split into messages of bounded size.
-    fn packs_of<'a>(&self, accounts: impl IntoIterator<Item = &'a str>) -> Vec<String> {
-        const MAX_PACK_BYTES: usize = 512 * 1024;
-        let jwts = self.jwts.read();
-        let mut packs: Vec<String> = Vec::new();
-        for account in accounts {
-            let Some(jwt) = jwts.get(account) else {
-                continue;
-            };
-            let line = format!("{account}|{}\n", jwt.text);
-            match packs.last_mut() {
-                Some(pack) if pack.len() + line.len() <= MAX_PACK_BYTES => pack.push_str(&line),
-                _ => packs.push(line),
-            }
-        }
-        packs
-    }
-
-    fn packs(&self) -> Vec<String> {
-        let accounts: Vec<String> = self.jwts.read().keys().cloned().collect();
-        self.packs_of(accounts.iter().map(String::as_str))
-    }
-
-    /// Merges a pack of JWTs from another server.
-    fn merge(&self, pack: &str) {
+    /// Puts a deletion from a user or another server into effect for those of its accounts that have no newer
+    /// version. Returns all its accounts, which the caller saves.
+    fn accept_deletion(&self, request: &str) -> anyhow::Result<Vec<String>> {
         let backend = self.backend();
-        let cache = backend.store.as_ref().filter(|_| backend.is_cache);
-        for line in pack.lines() {
-            let Some((_, jwt)) = line.split_once('|') else {
-                continue;
-            };
-            // A cache stores only the accounts that its own clients use, and activates a JWT even if that fails.
-            let merged = self.verify(jwt).and_then(|claims| {
-                let files = self.files.lock();
-                if cache.is_some_and(|store| !store.lock().contains(&claims.subject)) {
-                    self.activate(jwt, &claims, Replace::UnlessOlder);
-                    return Ok(claims);
-                }
-                drop(files);
-                let saved = self.save_verified(jwt, claims.clone(), Replace::UnlessOlder);
-                if cache.is_some() {
-                    self.activate(jwt, &claims, Replace::UnlessOlder);
-                }
-                saved
-            });
-            if let Err(error) = merged {
-                tracing::debug!("cannot save account JWT from another server: {error:#}");
-            }
+        let system_account = backend.system_account.as_deref();
+        let versions = Version::of_deletion(request, &self.rules.load(), system_account, now_s())?;
+        let store = backend.store.as_ref();
+        if store.is_some_and(|store| !store.allows_deletion) {
+            bail!("delete must be enabled in server config");
         }
+        let mut accounts = Vec::new();
+        for version in versions {
+            accounts.push(version.account.clone());
+            self.activate(version, |_| true);
+        }
+        Ok(accounts)
+    }
+
+    /// Verifies, activates and saves a pushed JWT that has been decoded into `claims`.
+    fn push(&self, text: &str, claims: AccountClaims) -> anyhow::Result<()> {
+        let claims = self.rules.load().accept_account(claims, now_s())?;
+        let account = claims.subject.clone();
+        self.accept(Version::new(text, claims))?;
+        self.save_all(&[account]).context(NOT_STORED)
+    }
+
+    /// Deletes the accounts named in an operator's request and returns their number.
+    fn delete(&self, request: &str) -> anyhow::Result<usize> {
+        let expires_at_s = GenericClaims::decode(request)?.expires_at_s;
+        if expires_at_s.is_some_and(|end| end <= now_s()) {
+            bail!("delete claim is expired");
+        }
+        let accounts = self.accept_deletion(request)?;
+        let saved = self.save_all(&accounts);
+        if let Some(account) = accounts.iter().find(|it| self.jwt(it).is_some()) {
+            bail!(
+                "the jwt of account {account} is newer than the request, which must be re-issued"
+            );
+        }
+        saved.context(NOT_STORED)?;
+        Ok(accounts.len())
     }
 }
 
 impl AccountLookup for Resolver {
     fn accounts(&self) -> Vec<Arc<AccountClaims>> {
-        let jwts = self.jwts.read();
-        jwts.values().map(|jwt| jwt.claims.clone()).collect()
+        let versions = self.versions.read();
+        let claims = versions.values().filter_map(|it| it.claims.clone());
+        claims.collect()
     }
 
     fn account(&self, public_key: &str) -> Option<Arc<AccountClaims>> {
-        let backend = self.backend();
-        let Some(jwt) = self.jwts.read().get(public_key).cloned() else {
-            let bootstrap = backend.bootstrap.as_ref();
-            return bootstrap
-                .filter(|claims| claims.subject == public_key)
-                .cloned();
-        };
-        if let Some(store) = backend.store.as_ref().filter(|_| backend.is_cache) {
-            let mut store = store.lock();
-            // Other servers also send accounts that are unused here, so a cache stores on first
-            // use. During a change it leaves that to the next use, because `jwt` may be outdated.
-            let expires_at_s = jwt.claims.expires_at_s;
-            let is_current =
-                || (self.jwts.read().get(public_key)).is_some_and(|it| it.text == jwt.text);
-            if store.contains(public_key) {
-                store.touch(public_key, now_s());
-            } else if let Some(_files) = self.files.try_lock()
-                && is_current()
-                && let Err(error) = store.write(public_key, &jwt.text, expires_at_s, now_s())
-            {
-                tracing::warn!(account = public_key, "cannot store account JWT: {error:#}");
-            }
+        if let Some(version) = self.versions.read().get(public_key) {
+            return version.claims.clone();
         }
-        Some(jwt.claims)
+        let bootstrap = self.backend().bootstrap.clone();
+        bootstrap.filter(|claims| claims.subject == public_key)
     }
 
     fn utc_offset_s(&self, zone: &str, at_s: i64) -> Option<i64> {
@@ -562,16 +268,7 @@ impl AccountLookup for Resolver {
     }
 }
 
-fn is_account(key: &str) -> bool {
-    identity::nkey::Kind::Account.is_public_key(key)
-}
-
-fn sync_interval(settings: &settings::Options) -> Duration {
-    match &settings.resolver {
-        Some(options::Resolver::Directory { interval, .. }) => interval.unwrap_or(SYNC_INTERVAL),
-        _ => SYNC_INTERVAL,
-    }
-}
-
+#[cfg(test)]
+mod testing;
 #[cfg(test)]
 mod tests;

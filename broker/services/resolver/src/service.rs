@@ -1,10 +1,11 @@
 //! The claims service of the system account. Users push, list and delete account JWTs through it,
 //! and servers synchronize them.
 //!
-//! A full resolver serves every request. A cache resolver applies updates only to accounts that it
-//! has. A resolver without a directory keeps pushed updates until the server stops.
+//! A resolver with a directory serves every request. One without applies updates only to accounts
+//! that it has, and keeps them until the server stops.
 
 use std::mem::take;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -19,8 +20,9 @@ use settings::placeholders::{self, Scope};
 use sockets::{Delivery, Hub, InterestWatcher, Publish, SubscriptionId};
 use tokio::sync::{Notify, mpsc};
 
-use super::source::{JWTS_SUBJECT, Source};
-use super::{Backend, JwtHash, Replace, Resolver};
+use super::source::JWTS_SUBJECT;
+use super::version::{TokenHash, hash_of};
+use super::{NOT_STORED, Resolver};
 
 /// Subject on which a server announces the hash of its JWTs. Servers with a different hash reply
 /// with their JWTs.
@@ -37,17 +39,21 @@ const PACK_QUEUE_GROUP: &str = "responder";
 const MAX_QUEUED_REQUESTS: usize = 1024;
 /// Interval between scans for expired JWT files.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
+/// Interval between attempts to write the versions that are not stored yet.
+const SAVE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval between fetches of the system account's JWT while it is missing.
 const BOOTSTRAP_INTERVAL: Duration = Duration::from_secs(1);
 
 const STATUS_OK: u16 = 200;
 const STATUS_ERROR: u16 = 500;
+/// For a change that is not stored yet. Repeating the request can succeed.
+const STATUS_UNAVAILABLE: u16 = 503;
 
 /// Serves the claims services of the system account.
 pub struct ClaimsService {
     resolver: Arc<Resolver>,
-    /// The backend that this service was started for. A new backend gets a new service.
-    backend: Arc<Backend>,
+    /// Identifies this service among those of the resolver. A new resolver type gets a new service.
+    number: u64,
     hub: Weak<Hub>,
     sources: Weak<Sources>,
     system_account: String,
@@ -84,30 +90,13 @@ struct Request {
 /// The result of an update or deletion: the account and a message.
 type Outcome = Result<(String, String), (String, String)>;
 
-/// Response texts, which differ by resolver type.
-struct ResponseTexts {
-    updated: &'static str,
-    skipped: &'static str,
-    failed: &'static str,
-    invalid: &'static str,
-}
-
-const DEFAULT_TEXTS: ResponseTexts = ResponseTexts {
-    updated: "jwt updated",
-    skipped: "jwt update skipped",
-    failed: "jwt update resulted in error",
-    invalid: "jwt validation failed",
-};
-
-const CACHE_TEXTS: ResponseTexts = ResponseTexts {
-    updated: "jwt updated cache",
-    skipped: "jwt update cache skipped",
-    failed: "jwt update cache resulted in error",
-    invalid: "jwt update cache validation failed",
-};
+const UPDATED: &str = "jwt updated";
+const SKIPPED: &str = "jwt update skipped";
+const FAILED: &str = "jwt update resulted in error";
+const INVALID: &str = "jwt validation failed";
 
 impl ClaimsService {
-    /// Starts the service, replacing that of the previous backend.
+    /// Starts the service, replacing the previous one.
     pub fn start(
         resolver: Arc<Resolver>,
         hub: &Arc<Hub>,
@@ -115,14 +104,15 @@ impl ClaimsService {
         system_account: &str,
     ) {
         let backend = resolver.backend();
-        backend.source.attach(sources, system_account);
+        resolver.peers.attach(sources, system_account);
+        let number = resolver.service_count.fetch_add(1, Ordering::Relaxed) + 1;
         let mut subscriptions = take(&mut *resolver.subscriptions.lock());
         for previous in subscriptions.drain(..) {
             hub.router.unsubscribe(previous);
         }
         let service = Arc::new(ClaimsService {
             resolver,
-            backend,
+            number,
             hub: Arc::downgrade(hub),
             sources: Arc::downgrade(sources),
             system_account: system_account.to_owned(),
@@ -146,39 +136,43 @@ impl ClaimsService {
             ));
         }
         task_cpu::spawn("resolver", handle_requests(service.clone(), requests));
-        if !matches!(service.backend.source, Source::Memory) {
+        if !backend.is_memory() {
             let inbox = format!(
                 "$SYS._INBOX.CLAIMS.{}",
                 hub.shared.options().server.server_id
             );
             subscriptions.push(service.subscribe_sync_replies(hub, &format!("{inbox}.*"), sender));
             task_cpu::spawn("resolver", service.clone().sync(inbox));
-            task_cpu::spawn("resolver", service.clone().expire());
+            let expire = service
+                .clone()
+                .repeat(EXPIRY_INTERVAL, Resolver::remove_expired);
+            task_cpu::spawn("resolver", expire);
+            let save = service
+                .clone()
+                .repeat(SAVE_RETRY_INTERVAL, Resolver::save_pending);
+            task_cpu::spawn("resolver", save);
             task_cpu::spawn("resolver", service.clone().bootstrap());
         }
         *service.resolver.subscriptions.lock() = subscriptions;
     }
 
     fn subjects(&self) -> Vec<(&'static str, RequestKind)> {
+        let backend = self.resolver.backend();
         let mut subjects = vec![
             ("$SYS.REQ.ACCOUNT.*.CLAIMS.UPDATE", RequestKind::Update),
             ("$SYS.ACCOUNT.*.CLAIMS.UPDATE", RequestKind::Update),
         ];
-        if self.backend.store.is_some() {
+        if backend.store.is_some() {
             subjects.extend([
                 ("$SYS.REQ.CLAIMS.UPDATE", RequestKind::Update),
                 (pieces::SUBJECT, RequestKind::Piece),
                 ("$SYS.REQ.CLAIMS.DELETE", RequestKind::Delete),
                 ("$SYS.REQ.CLAIMS.LIST", RequestKind::List),
-            ]);
-        }
-        if self.backend.is_full() {
-            subjects.extend([
                 ("$SYS.REQ.CLAIMS.PACK", RequestKind::Pack),
                 ("$SYS.REQ.ACCOUNT.*.CLAIMS.LOOKUP", RequestKind::Lookup),
             ]);
         }
-        if !matches!(self.backend.source, Source::Memory) {
+        if !backend.is_memory() {
             subjects.extend([
                 (SYNC_SUBJECT, RequestKind::Sync),
                 (JWTS_SUBJECT, RequestKind::Jwts),
@@ -219,8 +213,9 @@ impl ClaimsService {
         while self.is_current() {
             let (reply, hash) = (format!("{inbox}.{trigger}"), self.resolver.hash());
             self.publish(SYNC_SUBJECT.as_bytes(), reply.as_bytes(), &hash);
+            let interval = self.resolver.backend().sync_interval;
             trigger = tokio::select! {
-                is_active = self.sleep_while_active(self.resolver.sync_interval()) => if is_active { ROUTINE } else { break },
+                is_active = self.sleep_while_active(interval) => if is_active { ROUTINE } else { break },
                 () = interest_changed.notified() => ARRIVED,
                 () = self.sync_now.notified() => ROUTINE,
             };
@@ -230,23 +225,23 @@ impl ClaimsService {
         }
     }
 
-    async fn expire(self: Arc<Self>) {
-        while self.sleep_while_active(EXPIRY_INTERVAL).await {
-            let Some(store) = &self.backend.store else {
-                return;
-            };
-            if let Err(error) = store.lock().expire(now_s()) {
-                tracing::warn!("cannot remove expired account JWT: {error:#}");
-            }
+    /// Runs work that uses the disk at every interval.
+    async fn repeat(self: Arc<Self>, interval: Duration, work: fn(&Resolver)) {
+        while self.sleep_while_active(interval).await {
+            let resolver = self.resolver.clone();
+            // A panic is logged, and the next interval tries again.
+            tokio::task::spawn_blocking(move || work(&resolver))
+                .await
+                .ok();
         }
     }
 
     /// Polls for the system account's JWT until it is known.
     async fn bootstrap(self: Arc<Self>) {
-        let Some(claims) = &self.backend.bootstrap else {
+        let Some(claims) = self.resolver.backend().bootstrap.clone() else {
             return;
         };
-        let is_known = || self.resolver.jwts.read().contains_key(&claims.subject);
+        let is_known = || self.resolver.version(&claims.subject).is_some();
         if is_known() {
             return;
         }
@@ -268,7 +263,7 @@ impl ClaimsService {
     }
 
     fn is_current(&self) -> bool {
-        Arc::ptr_eq(&self.backend, &self.resolver.backend())
+        self.resolver.service_count.load(Ordering::Relaxed) == self.number
     }
 
     fn handle(&self, request: &Request) {
@@ -295,14 +290,12 @@ impl ClaimsService {
             RequestKind::Pack => self.pack(&request.reply, &request.body),
             RequestKind::Lookup => {
                 let account = request.account.as_deref().unwrap_or_default();
-                let jwts = self.resolver.jwts.read();
                 // An empty response means that there is no such account.
-                let jwt = jwts.get(account).map(|jwt| jwt.text.clone());
-                drop(jwts);
+                let jwt = self.resolver.jwt(account).map(|jwt| jwt.text);
                 self.reply(&request.reply, jwt.unwrap_or_default().as_bytes());
             }
             RequestKind::Sync => {
-                let their_hash = JwtHash::try_from(&*request.body).ok();
+                let their_hash = TokenHash::try_from(&*request.body).ok();
                 if their_hash != Some(self.resolver.hash()) {
                     for pack in self.resolver.packs() {
                         self.reply(&request.reply, pack.as_bytes());
@@ -317,66 +310,46 @@ impl ClaimsService {
     }
 
     fn update(&self, account: Option<&str>, jwt: &str) -> Outcome {
-        let texts = match self.backend.is_cache {
-            true => CACHE_TEXTS,
-            false => DEFAULT_TEXTS,
-        };
         let account_label = account.unwrap_or("n/a");
         let failed = |account: &str, error: &dyn std::fmt::Display| {
-            (account.to_owned(), format!("{} - {error}", texts.failed))
+            (account.to_owned(), format!("{FAILED} - {error}"))
         };
         let claims = AccountClaims::decode(jwt).map_err(|error| failed(account_label, &error))?;
         let subject = &claims.subject;
         if account.is_some_and(|account| account != subject) {
             return Err(failed(account_label, &"subject does not match jwt content"));
         }
-        let is_used =
-            *subject == self.system_account || self.resolver.jwts.read().contains_key(subject);
-        if !self.backend.is_full() && !is_used {
-            return Ok((subject.clone(), texts.skipped.to_owned()));
+        let known = self.resolver.version(subject);
+        let is_used = *subject == self.system_account || known.is_some();
+        if self.resolver.backend().store.is_none() && !is_used {
+            return Ok((subject.clone(), SKIPPED.to_owned()));
         }
         let faults = claims.faults();
         if !faults.is_empty() {
-            let reason = format!(
-                "{} - validation errors: [{}]",
-                texts.invalid,
-                faults.join(" ")
-            );
+            let reason = format!("{INVALID} - validation errors: [{}]", faults.join(" "));
             return Err((subject.clone(), reason));
         }
-        let known = self.resolver.jwts.read().get(subject).cloned();
         // Mappings that an earlier release accepted must not block other changes, such as revocations.
         if known
-            .as_ref()
-            .is_none_or(|known| known.claims.body.mappings != claims.body.mappings)
+            .and_then(|known| known.claims)
+            .is_none_or(|known| known.body.mappings != claims.body.mappings)
         {
             claims
                 .check_mappings(|text| placeholders::expand(text, Scope::Account(subject)))
-                .map_err(|fault| (subject.clone(), format!("{} - {fault}", texts.invalid)))?;
+                .map_err(|fault| (subject.clone(), format!("{INVALID} - {fault}")))?;
         }
-        if known.is_some_and(|known| known.supersedes(&claims, Replace::UnlessOlder)) {
-            return Err(failed(
-                subject,
-                &"jwt is older than the stored jwt, it must be re-issued",
-            ));
-        }
-        let saved = self.resolver.save_decoded(jwt, claims.clone());
+        let saved = self.resolver.push(jwt, claims.clone());
         saved.map_err(|error| failed(subject, &format_args!("{error:#}")))?;
         self.resolver.fetch_exporters(&claims);
-        Ok((claims.subject, texts.updated.to_owned()))
+        Ok((claims.subject, UPDATED.to_owned()))
     }
 
     fn delete(&self, request: &str) -> Outcome {
-        let claims = GenericClaims::decode(request);
-        let subject = claims.as_ref().map(|claims| claims.subject.clone()).ok();
-        let deleted = match claims {
-            Ok(claims) => self.resolver.delete(&claims, &self.system_account),
-            Err(error) => Err(error.into()),
-        };
-        match deleted {
+        match self.resolver.delete(request) {
             Ok(count) => Ok((String::new(), format!("deleted {count} accounts"))),
             Err(error) => {
-                let by = subject.unwrap_or_default();
+                let claims = GenericClaims::decode(request);
+                let by = claims.map(|claims| claims.subject).unwrap_or_default();
                 let reason = format!("delete accounts request by {by} failed - {error:#}");
                 Err((String::new(), reason))
             }
@@ -384,10 +357,9 @@ impl ClaimsService {
     }
 
     fn list(&self, reply: &[u8]) {
-        let Some(store) = &self.backend.store else {
-            return;
-        };
-        let accounts = store.lock().accounts();
+        let now_s = now_s();
+        let live = self.resolver.select(|version| version.is_live(now_s));
+        let accounts: Vec<String> = live.into_iter().map(|version| version.account).collect();
         if let Some(server) = self.server() {
             let list = List {
                 data: &accounts,
@@ -398,17 +370,12 @@ impl ClaimsService {
     }
 
     /// Sends one message per JWT, then an empty message. A requester with the same hash gets only
-    /// the empty message.
+    /// the empty message. Deletions are left out, because nats-server and nsc take every token for a JWT.
     fn pack(&self, reply: &[u8], their_hash: &[u8]) {
-        if *their_hash != self.resolver.hash() {
-            let jwts: Vec<String> = {
-                let jwts = self.resolver.jwts.read();
-                let jwts = jwts.iter();
-                jwts.map(|(account, jwt)| format!("{account}|{}", jwt.text))
-                    .collect()
-            };
+        let jwts = self.resolver.select(|version| !version.is_deletion());
+        if *their_hash != hash_of(jwts.iter()) {
             for jwt in jwts {
-                self.reply(reply, jwt.as_bytes());
+                self.reply(reply, format!("{}|{}", jwt.account, jwt.text).as_bytes());
             }
         }
         self.reply(reply, b"");
@@ -428,7 +395,10 @@ impl ClaimsService {
             },
             Err((account, description)) => Status::Error {
                 account,
-                code: STATUS_ERROR,
+                code: match description.contains(NOT_STORED) {
+                    true => STATUS_UNAVAILABLE,
+                    false => STATUS_ERROR,
+                },
                 description,
             },
         };

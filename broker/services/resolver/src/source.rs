@@ -4,13 +4,11 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use arc_swap::ArcSwap;
 use bytes::Bytes;
 use monitor::Sources;
-use parking_lot::Mutex;
 use pki::http_client::HttpClient;
 use pki::tls;
-use settings::options::{DirectoryKind, Resolver};
+use settings::options::Resolver;
 use sockets::{Delivery, Hub, Publish};
 use tokio::sync::mpsc;
 
@@ -25,29 +23,23 @@ const MAX_QUEUED_RESPONSES: usize = 64;
 pub enum Source {
     /// Only the JWTs already in memory exist.
     Memory,
-    Url(UrlSource),
+    Url(Box<Endpoint>),
     /// The other servers that share the system account.
-    Servers(Servers),
+    Servers {
+        timeout: Duration,
+    },
 }
 
 /// An HTTP server that serves each account's JWT under the account's public key.
-pub struct UrlSource {
-    /// Replaced on reload.
-    endpoint: ArcSwap<Endpoint>,
-    servers: Servers,
-}
-
-struct Endpoint {
+pub struct Endpoint {
     client: HttpClient,
     /// Ends with a slash.
     url: String,
 }
 
 /// Reaches the other servers through the system account, once attached.
-pub struct Servers {
-    timeout: Mutex<Duration>,
-    /// This server also responds to lookups, including its own.
-    responds_locally: bool,
+#[derive(Default)]
+pub struct Peers {
     attachment: OnceLock<Attachment>,
 }
 
@@ -59,96 +51,31 @@ struct Attachment {
 
 impl Source {
     pub fn new(settings: &settings::Options) -> anyhow::Result<Source> {
-        let servers = |responds_locally| Servers {
-            timeout: Mutex::new(timeout(settings)),
-            responds_locally,
-            attachment: OnceLock::new(),
-        };
         Ok(match &settings.resolver {
             None | Some(Resolver::Memory) => Source::Memory,
-            Some(Resolver::Directory { kind, .. }) => {
-                Source::Servers(servers(*kind == DirectoryKind::Full))
-            }
-            Some(Resolver::Url(url)) => Source::Url(UrlSource {
-                endpoint: ArcSwap::from_pointee(Endpoint::new(url, settings)?),
-                servers: servers(false),
-            }),
+            Some(Resolver::Directory { timeout, .. }) => Source::Servers {
+                timeout: timeout.unwrap_or(TIMEOUT),
+            },
+            Some(Resolver::Url(url)) => Source::Url(Box::new(Endpoint::new(url, settings)?)),
         })
-    }
-
-    /// Applies a reloaded URL, TLS configuration and timeout.
-    pub fn reload(&self, settings: &settings::Options) -> anyhow::Result<()> {
-        if let (Source::Url(source), Some(Resolver::Url(url))) = (self, &settings.resolver) {
-            source
-                .endpoint
-                .store(Arc::new(Endpoint::new(url, settings)?));
-        }
-        if let Some(servers) = self.servers() {
-            *servers.timeout.lock() = timeout(settings);
-        }
-        Ok(())
     }
 
     /// Checks that the source is reachable, as far as that is possible before the server runs.
     pub async fn check(&self) -> anyhow::Result<()> {
-        if let Source::Url(source) = self {
-            source.endpoint.load_full().get("").await?;
+        if let Source::Url(endpoint) = self {
+            endpoint.get("").await?;
         }
         Ok(())
     }
 
-    /// Connects the source to the hub, so that it can reach the other servers.
-    pub fn attach(&self, sources: &Arc<Sources>, system_account: &str) {
-        if let Some(servers) = self.servers() {
-            servers.attachment.get_or_init(|| Attachment {
-                hub: Arc::downgrade(&sources.hub),
-                sources: Arc::downgrade(sources),
-                system_account: system_account.to_owned(),
-            });
-        }
-    }
-
     /// Fetches the JWT of an account.
-    pub async fn fetch(&self, account: &str) -> anyhow::Result<String> {
+    pub async fn fetch(&self, peers: &Peers, account: &str) -> anyhow::Result<String> {
         let jwt = match self {
             Source::Memory => bail!("account is not configured"),
-            Source::Url(source) => source.endpoint.load_full().get(account).await?,
-            Source::Servers(servers) => servers.fetch(account).await?,
+            Source::Url(endpoint) => endpoint.get(account).await?,
+            Source::Servers { timeout } => peers.fetch(account, *timeout).await?,
         };
         Ok(std::str::from_utf8(&jwt)?.to_owned())
-    }
-
-    /// Sends the other servers JWTs that they could not otherwise know. An account that is used
-    /// here may have streams there.
-    pub fn broadcast(&self, packs: &[String]) {
-        let Some((hub, system_account)) = self.servers().and_then(Servers::attached) else {
-            return;
-        };
-        let account = hub.router.account(system_account);
-        for pack in packs {
-            let publish = Publish {
-                subject: JWTS_SUBJECT.as_bytes(),
-                payload: pack.as_bytes(),
-                ..Publish::default()
-            };
-            hub.router.publish(&account, &publish);
-        }
-    }
-
-    fn servers(&self) -> Option<&Servers> {
-        match self {
-            Source::Memory => None,
-            Source::Url(source) => Some(&source.servers),
-            Source::Servers(servers) => Some(servers),
-        }
-    }
-}
-
-/// The timeout for lookups on other servers.
-fn timeout(settings: &settings::Options) -> Duration {
-    match &settings.resolver {
-        Some(Resolver::Directory { timeout, .. }) => timeout.unwrap_or(TIMEOUT),
-        _ => TIMEOUT,
     }
 }
 
@@ -169,14 +96,39 @@ impl Endpoint {
     }
 }
 
-impl Servers {
+impl Peers {
+    /// Connects to the hub, so that the other servers can be reached.
+    pub fn attach(&self, sources: &Arc<Sources>, system_account: &str) {
+        self.attachment.get_or_init(|| Attachment {
+            hub: Arc::downgrade(&sources.hub),
+            sources: Arc::downgrade(sources),
+            system_account: system_account.to_owned(),
+        });
+    }
+
+    /// Sends the other servers JWTs that they may not know yet. An account that is used here may have streams there.
+    pub fn broadcast(&self, packs: &[String]) {
+        let Some((hub, system_account)) = self.attached() else {
+            return;
+        };
+        let account = hub.router.account(system_account);
+        for pack in packs {
+            let publish = Publish {
+                subject: JWTS_SUBJECT.as_bytes(),
+                payload: pack.as_bytes(),
+                ..Publish::default()
+            };
+            hub.router.publish(&account, &publish);
+        }
+    }
+
     fn attached(&self) -> Option<(Arc<Hub>, &str)> {
         let attachment = self.attachment.get()?;
         Some((attachment.hub.upgrade()?, &attachment.system_account))
     }
 
     /// Returns the first JWT that any server responds with.
-    async fn fetch(&self, account: &str) -> anyhow::Result<Bytes> {
+    async fn fetch(&self, account: &str, timeout: Duration) -> anyhow::Result<Bytes> {
         let (hub, system_account) = self
             .attached()
             .context("not connected to other servers yet")?;
@@ -192,7 +144,8 @@ impl Servers {
             .account(system_account)
             .matches(subject.as_bytes());
         let subscribers = matches.plain().count() + matches.queues().count();
-        let own = usize::from(self.responds_locally);
+        // This server responds to its own lookups too.
+        let own = 1;
         let expected = own + others.max(usize::from(subscribers > own));
         if expected == own {
             bail!("account jwt not found");
@@ -225,8 +178,7 @@ impl Servers {
             }
             None
         };
-        let limit = *self.timeout.lock();
-        let first = tokio::time::timeout(limit, first).await;
+        let first = tokio::time::timeout(timeout, first).await;
         hub.router.unsubscribe(subscription);
         match first {
             Ok(Some(jwt)) => Ok(jwt),

@@ -88,11 +88,14 @@ pub fn credentials(account: &KeyPair) -> String {
     )
 }
 
-pub fn jwt(issuer: &KeyPair, subject: &KeyPair, mut nats: Value) -> String {
+pub fn jwt(issuer: &KeyPair, subject: &KeyPair, nats: Value) -> String {
+    jwt_at(1, issuer, subject, nats)
+}
+
+pub fn jwt_at(issued_at_s: i64, issuer: &KeyPair, subject: &KeyPair, mut nats: Value) -> String {
     nats["version"] = json!(2);
     let header = json!({"typ": "JWT", "alg": "ed25519-nkey"});
-    let claims =
-        json!({"iat": 1, "iss": issuer.public_key(), "sub": subject.public_key(), "nats": nats});
+    let claims = json!({"iat": issued_at_s, "iss": issuer.public_key(), "sub": subject.public_key(), "nats": nats});
     let signed = [header, claims]
         .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
         .join(".");

@@ -621,13 +621,13 @@
 - title: Resolver
   block: true
   options:
-    type: [string, required, "`full`, `cache` or `memory`."]
+    type: [string, required, "`full`, `cache` or `memory`. A `cache` works as `full` with `allow_delete`."]
     dir: [path, "", "Directory of the account JWTs. Required for `full` and `cache`."]
-    limit: [integer, "unlimited; `1000` for `cache`", Maximum number of JWTs.]
+    limit: [integer, unlimited, "Maximum number of JWTs. No effect on `cache`."]
     allow_delete: [boolean, "`false`", "Allow accounts to be deleted. `full` only."]
     hard_delete: [boolean, "`false`", "Remove the file of a deleted account instead of renaming it. Requires `allow_delete`."]
     interval: [duration, '`"1m"`', "Interval at which servers synchronize their JWTs. `full` only."]
-    ttl: [duration, unlimited, "How long a JWT is cached. `cache` only."]
+    ttl: [duration, unlimited, "Accepted for `cache`, without effect."]
     timeout: [duration, '`"1.9s"`', Time for a lookup at other servers.]
 
 - title: Proxies

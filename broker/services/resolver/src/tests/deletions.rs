@@ -1,0 +1,102 @@
+//! A deletion is an account's newest version, and no version needs a disk to take effect.
+
+use super::*;
+
+#[tokio::test]
+async fn operators_delete_accounts() {
+    let dir = tempfile::tempdir().unwrap();
+    let resolver = open(directory(&dir, DirectoryKind::Full)).await.unwrap();
+    push(&resolver, &limited(2, 0, 1)).unwrap();
+    let refusal = |signer: &KeyPair, name: String, change: fn(&mut GenericClaims)| {
+        let mut claims = deletion_claims(signer, vec![name]);
+        change(&mut claims);
+        let request = claims.encode(signer, EPOCH_S).unwrap();
+        resolver.delete(&request).unwrap_err().to_string()
+    };
+    let untrusted = KeyPair::from_entropy(Kind::Operator, [7; 32]);
+    assert_eq!(refusal(&untrusted, account(2), |_| {}), "not trusted");
+    let early = refusal(&operator(), account(2), |it| {
+        it.not_before_s = Some(now_s() + 3600)
+    });
+    assert_eq!(early, "delete claim is not yet valid");
+    let late = refusal(&operator(), account(2), |it| {
+        it.expires_at_s = Some(now_s())
+    });
+    assert_eq!(late, "delete claim is expired");
+    assert_eq!(
+        refusal(&operator(), "A".to_owned(), |_| {}),
+        "malformed request"
+    );
+    let system = refusal(&operator(), account(99), |_| {});
+    assert_eq!(system, "not allowed to delete system account");
+    let outdated = resolver.delete(&deletion(&[2], 1)).unwrap_err();
+    assert!(
+        outdated.to_string().contains("newer than the request"),
+        "{outdated}"
+    );
+    assert_eq!(resolver.delete(&deletion(&[], 0)).unwrap(), 0);
+    assert_eq!(limit_of(&resolver, 2), Some(1));
+
+    assert_eq!(resolver.delete(&deletion(&[2], 0)).unwrap(), 1);
+    assert_eq!(limit_of(&resolver, 2), None);
+    let refused = push(&resolver, &limited(2, 0, 1)).unwrap_err().to_string();
+    assert_eq!(identity::jwt::deletion::time_in(&refused), Some(EPOCH_S));
+    push(&resolver, &limited(2, -1, 2)).unwrap();
+    assert_eq!(limit_of(&resolver, 2), Some(2));
+}
+
+#[tokio::test]
+async fn changes_take_effect_without_a_disk_and_are_stored_later() {
+    let dir = tempfile::tempdir().unwrap();
+    let configured = settings(directory(&dir, DirectoryKind::Full));
+    let resolver = start(&configured).await.unwrap();
+    let limits = |resolver: &Resolver| [2, 3, 4].map(|number| limit_of(resolver, number));
+    for number in 2..=4 {
+        push(&resolver, &limited(number, 10, 1)).unwrap();
+    }
+    let path = dir.path().join("jwt");
+    let away = dir.path().join("away");
+    std::fs::rename(&path, &away).unwrap();
+    std::fs::write(&path, "").unwrap();
+    // The JWT is of the same second as the stored one. Repeating its push must not report it as stored.
+    for _ in 0..2 {
+        let error = push(&resolver, &limited(2, 10, 2)).unwrap_err();
+        assert_eq!(error.to_string(), NOT_STORED);
+    }
+    let error = resolver.delete(&deletion(&[3], 0)).unwrap_err();
+    assert_eq!(error.to_string(), NOT_STORED);
+    resolver.merge(&format!("{}|{}", account(4), limited(4, 0, 2)));
+    reload(&resolver, &configured).await.unwrap();
+    assert_eq!(limits(&resolver), [Some(2), None, Some(2)]);
+    assert_eq!(resolver.unsaved_accounts().len(), 3);
+
+    std::fs::remove_file(&path).unwrap();
+    std::fs::rename(&away, &path).unwrap();
+    reload(&resolver, &configured).await.unwrap();
+    assert!(resolver.unsaved_accounts().is_empty());
+    assert_eq!(
+        limits(&start(&configured).await.unwrap()),
+        [Some(2), None, Some(2)]
+    );
+}
+
+#[tokio::test]
+async fn only_a_full_resolver_refuses_accounts_beyond_its_limit() {
+    for (kind, expected) in [(DirectoryKind::Full, None), (DirectoryKind::Cache, Some(1))] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut configured = directory(&dir, kind);
+        if let options::Resolver::Directory { limit, .. } = &mut configured {
+            *limit = Some(1);
+        }
+        let resolver = open(configured).await.unwrap();
+        push(&resolver, &limited(2, 10, 1)).unwrap();
+        push(&resolver, &limited(2, 5, 2)).unwrap();
+        assert_eq!(
+            push(&resolver, &limited(3, 5, 1)).is_ok(),
+            expected.is_some()
+        );
+        assert_eq!(limit_of(&resolver, 3), expected);
+        resolver.delete(&deletion(&[2], 0)).unwrap();
+        push(&resolver, &limited(3, 5, 1)).unwrap();
+    }
+}
