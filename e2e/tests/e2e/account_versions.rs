@@ -3,13 +3,14 @@
 use std::path::PathBuf;
 
 use async_nats::{Client, ConnectErrorKind, ConnectOptions};
-use e2e::{Broker, Setup, until};
+use e2e::{Broker, Cluster, Setup, until};
 use nkeys::KeyPair;
 use serde_json::{Value, json};
 
 use crate::link_config::credentials::{credentials, jwt, jwt_at};
 
 const UPDATE: &str = "$SYS.REQ.CLAIMS.UPDATE";
+const DELETE: &str = "$SYS.REQ.CLAIMS.DELETE";
 const FULL: &str = "type: full, allow_delete: true";
 
 struct Keys {
@@ -90,6 +91,35 @@ async fn connect(broker: &Broker, account: &KeyPair) -> Result<Client, ConnectEr
     let options = ConnectOptions::with_credentials(&credentials(account)).unwrap();
     let connected = options.connect(broker.setup.url()).await;
     connected.map_err(|error| error.kind())
+}
+
+#[tokio::test]
+async fn a_broker_that_was_down_does_not_bring_a_deleted_account_back() {
+    for resolver in [FULL, "type: cache"] {
+        let files = tempfile::tempdir().unwrap();
+        let keys = Keys::new();
+        let mut setups = Cluster::setups(2, files.path());
+        let steady = keys.start(setups.remove(0), FULL).await;
+        let absent = keys.start(setups.remove(0), resolver).await;
+        keys.request(&steady, UPDATE, keys.open(10)).await;
+        let file = directory(&absent.setup).join(format!("{}.jwt", keys.tenant.public_key()));
+        until("the JWT is stored", async || std::fs::metadata(&file)).await;
+        let setup = absent.kill().await;
+
+        let accounts = json!({"accounts": [keys.tenant.public_key()]});
+        let deletion = jwt_at(20, &keys.operator, &keys.operator, accounts);
+        let response = keys.request(&steady, DELETE, deletion).await;
+        assert_eq!(response["data"]["message"], "deleted 1 accounts");
+        // The deletion must be read from the disk.
+        let steady = Broker::start(steady.kill().await).await;
+        let returned = Broker::start(setup).await;
+        keys.expect(&returned, false).await;
+        keys.expect(&steady, false).await;
+
+        keys.request(&steady, UPDATE, keys.open(21)).await;
+        keys.expect(&returned, true).await;
+        keys.expect(&steady, true).await;
+    }
 }
 
 #[tokio::test]

@@ -1,18 +1,31 @@
-//! The messages in which servers exchange JWTs: lines of `<account>|<JWT>`.
+//! The messages in which servers exchange versions: lines of `<account>|<JWT>` or `deleted|<request>`.
+//!
+//! Release 0.4.0 skips a deletion, as it skips every token that is not an account JWT.
+
+use std::collections::BTreeSet;
 
 use pki::now_s;
 
 use crate::Resolver;
 use crate::version::{TokenHash, Version, hash_of};
 
+const DELETION_LABEL: &str = "deleted";
 /// A longer line is sent alone.
 const MAX_PACK_BYTES: usize = 512 * 1024;
 
-/// Splits versions into messages of bounded size.
+/// Splits versions into messages of bounded size. A request that deleted several accounts is sent once.
 pub fn packs_of(versions: &[Version]) -> Vec<String> {
+    let mut included = BTreeSet::new();
     let mut packs: Vec<String> = Vec::new();
     for version in versions {
-        let line = format!("{}|{}\n", version.account, version.text);
+        if !included.insert(version.hash) {
+            continue;
+        }
+        let label = match version.is_deletion() {
+            true => DELETION_LABEL,
+            false => version.account.as_str(),
+        };
+        let line = format!("{label}|{}\n", version.text);
         match packs.last_mut() {
             Some(pack) if pack.len() + line.len() <= MAX_PACK_BYTES => pack.push_str(&line),
             _ => packs.push(line),
@@ -24,18 +37,21 @@ pub fn packs_of(versions: &[Version]) -> Vec<String> {
 impl Resolver {
     /// A hash of all versions in effect, equal on servers that agree.
     pub(crate) fn hash(&self) -> TokenHash {
-        hash_of(self.select(|it| !it.is_deletion()).iter())
+        hash_of(self.versions.read().values())
     }
 
     pub(crate) fn packs(&self) -> Vec<String> {
-        packs_of(&self.select(|it| !it.is_deletion()))
+        packs_of(&self.select(|_| true))
     }
 
     /// Merges a pack from another server.
     pub(crate) fn merge(&self, pack: &str) {
-        for (_, token) in pack.lines().filter_map(|line| line.split_once('|')) {
-            let merged = Version::of_jwt(token, &self.rules.load(), now_s())
-                .and_then(|version| self.accept(version));
+        for (label, token) in pack.lines().filter_map(|line| line.split_once('|')) {
+            let merged = match label {
+                DELETION_LABEL => self.accept_deletion(token).map(drop),
+                _ => Version::of_jwt(token, &self.rules.load(), now_s())
+                    .and_then(|version| self.accept(version)),
+            };
             if let Err(error) = merged {
                 tracing::debug!("ignoring an account version from another server: {error:#}");
             }

@@ -146,10 +146,20 @@ impl Snapshot {
 
     fn add_stored(&mut self, token: StoredToken, rules: &Authenticator) -> anyhow::Result<()> {
         let text = token.text?;
-        let mut version = Version::of_jwt(&text, rules, now_s())?;
-        version.is_saved = true;
-        let other = self.stored.get(&version.account);
-        if other.is_none_or(|other| !other.supersedes(&version)) {
+        let system_account = self.backend.system_account.as_deref();
+        let versions = match token.is_deletion {
+            true => Version::of_deletion(&text, rules, system_account, now_s())?,
+            false => vec![Version::of_jwt(&text, rules, now_s())?],
+        };
+        for mut version in versions {
+            version.is_saved = true;
+            if let Some(mut other) = self.stored.remove(&version.account) {
+                if other.supersedes(&version) {
+                    std::mem::swap(&mut version, &mut other);
+                }
+                // A deletion is incomplete while the account's JWT is in the directory.
+                version.is_saved &= !version.is_deletion() || other.is_deletion() && other.is_saved;
+            }
             self.stored.insert(version.account.clone(), version);
         }
         Ok(())

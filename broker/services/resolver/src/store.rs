@@ -1,5 +1,6 @@
-//! Stores account JWTs as `<account>.jwt` files in one directory. Every change is durable when its call returns: a
-//! power failure must not undo a confirmed revocation.
+//! Stores the versions of accounts in one directory: JWTs as `<account>.jwt`, and requests that deleted accounts as
+//! `<hash>.deletion`. Every change is durable when its call returns: a power failure must not undo a confirmed
+//! revocation.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,6 +15,8 @@ use crate::version::Version;
 /// Maximum size of a file, far above that of any valid JWT.
 const FILE_BYTES_MAX: u64 = 64 << 20;
 const JWT_EXTENSION: &str = "jwt";
+/// Release 0.4.0 and nats-server ignore these files.
+const DELETION_EXTENSION: &str = "deletion";
 
 /// A directory of account versions, and its settings.
 pub struct Store {
@@ -29,6 +32,7 @@ pub struct Store {
 /// A token that was read from the directory and has not been verified.
 pub struct StoredToken {
     pub path: PathBuf,
+    pub is_deletion: bool,
     pub text: io::Result<String>,
 }
 
@@ -78,11 +82,17 @@ impl Store {
         let mut tokens = Vec::new();
         for entry in entries {
             let path = self.directory.join(entry.name);
-            if path.extension().is_none_or(|it| it != JWT_EXTENSION) {
-                continue;
-            }
+            let is_deletion = match path.extension().and_then(|extension| extension.to_str()) {
+                Some(JWT_EXTENSION) => false,
+                Some(DELETION_EXTENSION) => true,
+                _ => continue,
+            };
             let text = self.read_token(&path);
-            tokens.push(StoredToken { path, text });
+            tokens.push(StoredToken {
+                path,
+                is_deletion,
+                text,
+            });
         }
         Ok(tokens)
     }
@@ -90,11 +100,15 @@ impl Store {
     /// Stores a version durably.
     pub fn save(&self, version: &Version) -> anyhow::Result<()> {
         self.create()?;
-        let file = self.jwt_file(version);
-        if version.is_deletion() {
-            self.retire(&file)?;
-            return Ok(self.fs.sync_dir(&self.directory)?);
-        }
+        let jwt_file = self.jwt_file(version);
+        let file = match version.is_deletion() {
+            true => {
+                // This comes first because it works on a full disk.
+                self.retire(&jwt_file)?;
+                self.deletion_file(version)
+            }
+            false => jwt_file,
+        };
         match self.holds(&file, version) {
             true => self.fs.sync_dir(&self.directory)?,
             false => write_file_atomic(&*self.fs, &file, version.text.as_bytes())?,
@@ -136,6 +150,12 @@ impl Store {
     fn jwt_file(&self, version: &Version) -> PathBuf {
         let account = &version.account;
         self.directory.join(format!("{account}.{JWT_EXTENSION}"))
+    }
+
+    /// The accounts that one request deleted share its file.
+    fn deletion_file(&self, version: &Version) -> PathBuf {
+        let name = version.hash.map(|byte| format!("{byte:02x}")).concat();
+        self.directory.join(format!("{name}.{DELETION_EXTENSION}"))
     }
 
     fn label(&self) -> String {
@@ -184,7 +204,7 @@ mod tests {
             // Deleting is idempotent.
             store.save(&deleted).unwrap();
             store.save(&deleted).unwrap();
-            assert!(texts(&store).is_empty());
+            assert_eq!(texts(&store), [&*deleted.text]);
             let renamed = dir.path().join(format!("{}.jwt.deleted", deleted.account));
             assert_eq!(renamed.exists(), is_soft);
         }
@@ -209,7 +229,7 @@ mod tests {
             store.save(&new).unwrap();
             store.save(&deleted).unwrap();
             fs.crash();
-            assert!(texts(&store).is_empty(), "seed {seed}");
+            assert_eq!(texts(&store), [&*deleted.text], "seed {seed}");
         }
     }
 }

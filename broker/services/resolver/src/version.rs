@@ -110,7 +110,12 @@ impl Version {
 pub fn hash_of<'a>(versions: impl Iterator<Item = &'a Version>) -> TokenHash {
     let mut sum = TokenHash::default();
     for version in versions {
-        for (sum, byte) in sum.iter_mut().zip(version.hash) {
+        // The hashes of accounts that one request deleted would cancel each other.
+        let hash: TokenHash = match version.is_deletion() {
+            true => Sha256::digest([version.account.as_bytes(), &version.hash[..]].concat()).into(),
+            false => version.hash,
+        };
+        for (sum, byte) in sum.iter_mut().zip(hash) {
             *sum ^= byte;
         }
     }

@@ -1,5 +1,9 @@
 //! A deletion is an account's newest version, and no version needs a disk to take effect.
 
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
+
 use super::*;
 
 #[tokio::test]
@@ -43,6 +47,85 @@ async fn operators_delete_accounts() {
     assert_eq!(identity::jwt::deletion::time_in(&refused), Some(EPOCH_S));
     push(&resolver, &limited(2, -1, 2)).unwrap();
     assert_eq!(limit_of(&resolver, 2), Some(2));
+}
+
+#[tokio::test]
+async fn a_server_without_allow_delete_takes_no_deletion() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut configured = directory(&dir, DirectoryKind::Full);
+    if let options::Resolver::Directory { allow_delete, .. } = &mut configured {
+        *allow_delete = false;
+    }
+    let resolver = open(configured).await.unwrap();
+    push(&resolver, &limited(2, 10, 1)).unwrap();
+    assert!(resolver.delete(&deletion(&[2], 0)).is_err());
+    resolver.merge(&format!("deleted|{}", deletion(&[2], 0)));
+    assert_eq!(limit_of(&resolver, 2), Some(1));
+}
+
+/// Each change reaches one server, in any order, and servers restart in between.
+#[tokio::test]
+async fn servers_agree_on_the_newest_versions_whatever_they_missed() {
+    let mut changes = vec![
+        format!("jwt|{}", limited(2, 30, 1)),
+        format!("jwt|{}", limited(2, 20, 2)),
+        format!("jwt|{}", limited(3, 30, 1)),
+        format!("jwt|{}", limited(3, 10, 3)),
+        format!("jwt|{}", limited(4, 30, 1)),
+        format!("jwt|{}", limited(5, 30, 5)),
+        format!("deleted|{}", deletion(&[2, 3, 4], 20)),
+        format!("deleted|{}", deletion(&[4], 20)),
+        format!("deleted|{}", deletion(&[5], 40)),
+    ];
+    for seed in 0..8 {
+        changes.shuffle(&mut StdRng::seed_from_u64(seed));
+        let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let configured = [
+            directory(&dirs[0], DirectoryKind::Full),
+            directory(&dirs[1], DirectoryKind::Cache),
+        ];
+        for (change, server) in changes.iter().zip(configured.iter().cycle()) {
+            open(server.clone()).await.unwrap().merge(change);
+        }
+        let full = open(configured[0].clone()).await.unwrap();
+        let cache = open(configured[1].clone()).await.unwrap();
+        for (from, to) in [(&cache, &full), (&full, &cache)] {
+            for pack in from.packs() {
+                to.merge(&pack);
+            }
+        }
+        for server in configured {
+            let restarted = open(server).await.unwrap();
+            let limits = [2, 3, 4, 5].map(|number| limit_of(&restarted, number));
+            assert_eq!(limits, [None, Some(3), None, Some(5)], "seed {seed}");
+            assert_eq!(restarted.hash(), full.hash(), "seed {seed}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_deletion_of_two_accounts_changes_the_hash_and_is_sent_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let resolver = open(directory(&dir, DirectoryKind::Full)).await.unwrap();
+    let before = resolver.hash();
+    let request = deletion(&[2, 3], 0);
+    resolver.delete(&request).unwrap();
+    assert_ne!(resolver.hash(), before);
+    assert_eq!(resolver.packs(), [format!("deleted|{request}\n")]);
+}
+
+#[tokio::test]
+async fn a_preloaded_jwt_does_not_bring_a_deleted_account_back() {
+    let dir = tempfile::tempdir().unwrap();
+    let configured = preloading(
+        directory(&dir, DirectoryKind::Full),
+        &[(2, limited(2, 10, 1))],
+    );
+    let resolver = start(&configured).await.unwrap();
+    resolver.delete(&deletion(&[2], 0)).unwrap();
+    reload(&resolver, &configured).await.unwrap();
+    assert_eq!(limit_of(&resolver, 2), None);
+    assert_eq!(limit_of(&start(&configured).await.unwrap(), 2), None);
 }
 
 #[tokio::test]
