@@ -3,92 +3,64 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use anyhow::Context;
 use engine::Engine;
 use identity::authenticator::GLOBAL_ACCOUNT;
-use identity::jwt::{AccountClaims, WeightedMapping};
 use jetstream::api::account::AccountLimits as JetStreamLimits;
-use settings::placeholders::Scope;
 use settings::{Options, options};
-use sockets::{AccountLimits, Destination, Hub, Mapping, MessageTrace, Sharing};
+use sockets::Hub;
 use wire::CloseReason;
 
+use crate::account_settings::{AccountSettings, limit};
 use crate::domain::Domain;
 use crate::{sharing, system_account};
 
-/// Creates the configured accounts with their limits, imports, exports and mappings.
-pub fn create(options: &Options, hub: &Arc<Hub>) -> anyhow::Result<()> {
-    let domain = Domain::of(options);
-    let map = |account: &str, sharing: &Sharing, configured: &[Mapping]| {
-        let mappings = domain.add_to(account, sharing, configured.to_vec());
-        hub.router
-            .set_mappings(account, &domain.add_default_to(account, mappings))
-    };
-    hub.router.account(GLOBAL_ACCOUNT);
-    map(GLOBAL_ACCOUNT, &Sharing::default(), &options.mappings)?;
-    let system = system_account::name(options);
-    hub.router.account(&system);
-    if !options.has_account_jwts() && options.accounts.iter().all(|one| one.name != system) {
-        map(&system, &Sharing::default(), &[])?;
-    }
-    for account in &options.accounts {
-        let running = hub.router.account(&account.name);
-        running.rate_limits.set(account.rate_limits);
-        let state_quota = account.limits.max_state_bytes.filter(|bytes| *bytes > 0);
-        running.share().set_state_quota(state_quota);
-        hub.update_account(
-            &account.name,
-            &AccountLimits {
-                max_connections: limit(account.limits.max_connections),
-                max_subscriptions: limit(account.limits.max_subscriptions),
-                max_payload: limit(account.limits.max_payload_bytes),
-                max_leafnodes: limit(account.limits.max_leafnodes),
-            },
-        );
-        let sharing = sharing::configured(account);
-        map(&account.name, &sharing, &account.mappings)?;
-        hub.router.set_sharing(&account.name, sharing);
-        let trace = account.message_trace.clone();
-        hub.router.set_message_trace(&account.name, trace);
-    }
-    Ok(())
-}
+/// The validated accounts of a configuration, including those that it only implies.
+pub struct Accounts(Vec<AccountSettings>);
 
-/// The mappings in an account's claims.
-pub fn claimed_mappings(claims: &AccountClaims) -> Vec<Mapping> {
-    let expand = |subject: &str| crate::sharing::expanded(subject, Scope::Account(&claims.subject));
-    let destination = |mapping: &WeightedMapping| Destination {
-        subject: expand(&mapping.subject),
-        weight_percent: match mapping.weight {
-            0 => 100,
-            weight => weight,
-        },
-        cluster: Some(mapping.cluster.clone()).filter(|cluster| !cluster.is_empty()),
-    };
-    let all = claims.body.mappings.iter();
-    all.map(|(source, destinations)| Mapping {
-        source: expand(source),
-        destinations: destinations.iter().map(destination).collect(),
-    })
-    .collect()
-}
+impl Accounts {
+    pub fn compile(options: &Options) -> anyhow::Result<Accounts> {
+        let implied = |name: &str, mappings| {
+            AccountSettings::configured(&options::Account {
+                name: name.to_owned(),
+                mappings,
+                ..options::Account::default()
+            })
+        };
+        let mut accounts = vec![implied(GLOBAL_ACCOUNT, options.mappings.clone())];
+        let system = system_account::name(options);
+        if !options.has_account_jwts() && options.accounts.iter().all(|one| one.name != system) {
+            accounts.push(implied(&system, Vec::new()));
+        }
+        accounts.extend(options.accounts.iter().map(AccountSettings::configured));
+        let domain = Domain::of(options);
+        for account in &accounts {
+            account
+                .check(&domain)
+                .with_context(|| format!("account {:?}", account.name))?;
+        }
+        Ok(Accounts(accounts))
+    }
 
-/// The settings in an account's claims for tracing messages that carry a `traceparent` header.
-pub fn claimed_message_trace(claims: &AccountClaims) -> Option<MessageTrace> {
-    let trace = claims.body.trace.as_ref()?;
-    (!trace.destination.is_empty()).then(|| MessageTrace {
-        destination: trace.destination.clone(),
-        sampling_percent: u8::try_from(trace.sampling).unwrap_or(100),
-    })
+    /// Creates or updates the accounts. `options` tell whether JetStream has started, which decides its domain.
+    pub fn install(self, options: &Options, hub: &Hub) {
+        let domain = Domain::of(options);
+        hub.router.account(&system_account::name(options));
+        for account in self.0 {
+            account.install(hub, &domain);
+        }
+    }
 }
 
 /// Applies the accounts of a reloaded configuration. Clients of a removed account are disconnected.
 pub fn update(
     before: &Options,
     after: &Options,
+    accounts: Accounts,
     hub: &Arc<Hub>,
     engine: Option<&Engine>,
-) -> anyhow::Result<()> {
-    create(after, hub)?;
+) {
+    accounts.install(after, hub);
     if let Some(engine) = engine
         && !after.has_account_jwts()
     {
@@ -112,7 +84,6 @@ pub fn update(
         }
         hub.remove_account(&account, CloseReason::ClientClosed);
     }
-    Ok(())
 }
 
 /// Enables accounts on a newly started engine. Accounts with JWTs are enabled by [`crate::claims`].
@@ -175,8 +146,4 @@ fn jetstream_limits(configured: &options::AccountJetStream) -> JetStreamLimits {
         storage_max_stream_bytes: limit(configured.store_max_stream_bytes),
         max_bytes_required: configured.max_bytes_required,
     }
-}
-
-fn limit(configured: Option<u64>) -> i64 {
-    configured.map_or(-1, |limit| i64::try_from(limit).unwrap_or(i64::MAX))
 }

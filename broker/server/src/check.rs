@@ -7,8 +7,9 @@ use settings::flags::Flags;
 use settings::options::OcspMode;
 use settings::{Options, Source};
 
+use crate::snapshot::Snapshot;
 use crate::trust::Trust;
-use crate::{accounts, archive, logging, monitoring, routes, start, warnings};
+use crate::{archive, logging, monitoring, routes, warnings};
 
 /// A configuration that start-up accepts.
 pub struct Valid {
@@ -25,16 +26,18 @@ pub fn configuration(flags: &Flags, source: &Source<'_>) -> anyhow::Result<Valid
         .enable_all()
         .build()?;
     let warnings = warnings::of(&options).collect();
-    runtime.block_on(dry_run(options.clone()))?;
+    let trust = runtime.block_on(dry_run(options.clone()))?;
     if let Some(file) = &flags.test_reload {
         let flags = Flags {
             config_file: Some(file.clone()),
             ..flags.clone()
         };
-        let reload = || {
-            let new = Options::from_flags_and_file(&flags, source)?;
+        let reload = || -> anyhow::Result<()> {
+            let mut new = Options::from_flags_and_file(&flags, source)?;
             options.reload_into(&new)?;
-            runtime.block_on(dry_run(new))
+            runtime.block_on(dry_run(new.clone()))?;
+            let _context = runtime.enter();
+            trust.compile(&mut new).map(drop)
         };
         reload()
             .with_context(|| format!("configuration file {} cannot be reloaded", file.display()))?;
@@ -42,9 +45,9 @@ pub fn configuration(flags: &Flags, source: &Source<'_>) -> anyhow::Result<Valid
     Ok(Valid { digest, warnings })
 }
 
-async fn dry_run(mut options: Options) -> anyhow::Result<()> {
+async fn dry_run(mut options: Options) -> anyhow::Result<Trust> {
     logging::check(&options.logging)?;
-    start::refuse_unsupported(&options)?;
+    let snapshot = Snapshot::compile(&mut options, None)?;
 
     // OCSP stapling uses the disk and the network: check it, then go on without.
     Staples::check(&options)?;
@@ -52,9 +55,8 @@ async fn dry_run(mut options: Options) -> anyhow::Result<()> {
 
     let server_key = KeyPair::from_entropy(Kind::Server, rand::random());
     let server_id = server_key.public_key();
-    let trust = Trust::open(&mut options, server_key, true).await?;
-    let hub = trust.open_hub(&options, server_id)?;
-    accounts::create(&options, &hub)?;
+    let trust = Trust::open(&options, snapshot.logins, server_key).await?;
+    trust.open_hub(&options, server_id)?;
     if options.jetstream.enabled
         && let Some(archive) = &options.jetstream.archive
     {
@@ -64,5 +66,5 @@ async fn dry_run(mut options: Options) -> anyhow::Result<()> {
     if options.cluster.port.is_some() {
         routes::urls(&options)?;
     }
-    Ok(())
+    Ok(trust)
 }

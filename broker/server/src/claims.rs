@@ -7,13 +7,13 @@ use engine::Running;
 use identity::jwt::AccountClaims;
 use resolver::Resolver;
 use settings::Options;
-use sockets::{AccountLimits, Hub};
+use sockets::Hub;
 use wire::CloseReason;
 
-use crate::accounts;
+use crate::account_settings::AccountSettings;
 use crate::domain::Domain;
 use crate::limits::quota_of_claims;
-use crate::{sharing, system_account};
+use crate::system_account;
 
 /// Keeps the hub and JetStream in step with the account JWTs.
 pub struct Claims {
@@ -55,42 +55,14 @@ impl Claims {
         let Some(hub) = self.hub.upgrade() else {
             return;
         };
-        let limits = &claims.body.limits;
-        let running = hub.router.account(account);
-        running.set_tag(&claims.name);
-        running.rate_limits.set(limits.rate_limits);
-        let state_quota = u64::try_from(limits.max_state).ok();
-        running
-            .share()
-            .set_state_quota(state_quota.filter(|bytes| *bytes > 0));
-        hub.update_account(
-            account,
-            &AccountLimits {
-                max_connections: limits.conn,
-                max_subscriptions: limits.subs,
-                max_payload: limits.payload,
-                max_leafnodes: limits.leaf,
-            },
-        );
-        let sharing = sharing::claimed(claims);
-        let mappings = accounts::claimed_mappings(claims);
+        let settings = AccountSettings::claimed(claims);
         let domain = self.domain.load();
-        let mut mappings = domain.add_to(account, &sharing, mappings);
-        let quota = quota_of_claims(claims);
-        if quota.is_none() {
-            mappings = domain.add_default_to(account, mappings);
-        }
-        let imports = domain.answered_elsewhere(account, &sharing);
-        hub.router.set_sharing(account, sharing);
-        if let Err(error) = hub.router.set_mappings(account, &mappings) {
-            tracing::warn!(account, %error, "ignoring invalid subject mappings in account JWT");
-        }
-        hub.router
-            .set_message_trace(account, accounts::claimed_message_trace(claims));
+        let imports = domain.answered_elsewhere(account, &settings.sharing);
+        settings.install(&hub, &domain);
         if let Some(engine) = self.jetstream.get()
             && account != self.system_account
         {
-            match quota {
+            match quota_of_claims(claims) {
                 Some(quota) => engine.enable_account(account, quota),
                 None => engine.disable_account(account, imports),
             }

@@ -56,9 +56,12 @@ impl Files {
     /// Writes the files that the options name, and removes those they do not name any more.
     pub fn write(&self, options: &Options) -> anyhow::Result<()> {
         let ports_file = options.ports_file_dir.as_deref().map(ports_file);
-        if let Some(file) = &options.pid_file {
-            std::fs::write(file, std::process::id().to_string())
-                .with_context(|| format!("pid file {}", file.display()))?;
+        let pid = std::process::id().to_string();
+        // A correct file is left alone, so that a full disk neither empties it nor fails a reload.
+        if let Some(file) = &options.pid_file
+            && !(file.is_file() && std::fs::read_to_string(file).is_ok_and(|text| text == pid))
+        {
+            std::fs::write(file, pid).with_context(|| format!("pid file {}", file.display()))?;
         }
         if let Some(file) = &ports_file {
             let ports = serde_json::to_string(&self.ports)?;

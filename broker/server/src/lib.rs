@@ -4,6 +4,7 @@
 //! modules adapt one part to another: `bus` joins JetStream to live connections, `links` gives consensus the peers that
 //! routes discover, and `auth` joins the hub to the `identity` crate.
 
+mod account_settings;
 mod accounts;
 mod archive;
 mod auth;
@@ -39,6 +40,7 @@ mod runtime;
 mod sharing;
 mod signals;
 mod sizing;
+mod snapshot;
 mod socket_memory;
 mod start;
 mod store_location;

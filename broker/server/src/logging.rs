@@ -35,6 +35,9 @@ pub struct Log {
     levels: reload::Handle<Levels, Registry>,
 }
 
+/// A destination that has been opened but is not in use yet.
+pub struct Opened(Target);
+
 enum Target {
     Stderr,
     File(LogFile),
@@ -60,16 +63,19 @@ impl Log {
         }
     }
 
-    /// Applies new options. If their file cannot be opened, nothing changes.
-    pub fn apply(&self, options: &Logging) -> anyhow::Result<()> {
-        let target = Target::new(options)?;
+    /// Opens the destination of new options, for [`Log::apply`].
+    pub fn open(options: &Logging) -> anyhow::Result<Opened> {
+        Target::new(options).map(Opened)
+    }
+
+    /// Applies new options.
+    pub fn apply(&self, options: &Logging, Opened(target): Opened) {
         self.style.store(Arc::new(Style::new(options, &target)));
         *self.target.lock() = target;
         // Without a subscriber, as in a second start in one process, there is nothing to change.
         self.levels
             .modify(|levels| *levels = Levels::new(options))
             .ok();
-        Ok(())
     }
 }
 

@@ -7,17 +7,17 @@ use std::sync::Arc;
 
 use anyhow::bail;
 use engine::Engine;
-use identity::authenticator::{Authenticator, ConnectionKind};
+use identity::authenticator::ConnectionKind;
 use monitor::Sources;
 use parking_lot::Mutex;
 use pki::ocsp::Staples;
 use pki::tls;
 use resolver::service::ClaimsService;
 use rustls::ServerConfig;
+use settings::Options;
 use settings::flags::Flags;
 use settings::options::Port;
 use settings::reload::{Part, Plan};
-use settings::{Options, unserved};
 use sockets::{
     ClusterOptions, GatewayOptions, Hub, LeafOptions, MqttOptions, RouteUrl, TlsOptions,
     WebSocketOptions,
@@ -29,12 +29,12 @@ use crate::claims::Claims;
 use crate::files::Files;
 use crate::https::{self, Certificates};
 use crate::logging::Log;
+use crate::snapshot::Snapshot;
 use crate::switch::Switch;
-use crate::token_issuers::TokenIssuers;
 use crate::trust::Trust;
 use crate::{
-    accounts, archive, auth_rules, client_port, gateways, jetstream, leafnodes, monitoring, mqtt,
-    operators, routes, system_account, warnings, websocket, with_source,
+    accounts, archive, client_port, gateways, jetstream, leafnodes, monitoring, mqtt, operators,
+    routes, system_account, warnings, websocket, with_source,
 };
 
 /// The parts of a running server that a reload updates.
@@ -100,8 +100,7 @@ impl Bound {
 
 /// The results of all fallible steps of a reload.
 struct Prepared {
-    rules: Option<Authenticator>,
-    token_issuers: TokenIssuers,
+    snapshot: Snapshot,
     tls: Option<TlsOptions>,
     monitoring: Option<Arc<ServerConfig>>,
     websocket: Option<WebSocketOptions>,
@@ -111,7 +110,6 @@ struct Prepared {
     leafnodes: LeafOptions,
     gateway: Option<GatewayOptions>,
     authorities: Authorities,
-    jwts: resolver::Snapshot,
 }
 
 impl Reloader {
@@ -148,21 +146,21 @@ impl Reloader {
             bail!("can only reload config when a file is provided using -c or --config");
         }
         let mut new = with_source(|source| Options::from_flags_and_file(&self.flags, source))?;
-        crate::old_store::refuse_pin(&new)?;
         let plan = configured.reload_into(&new)?;
         let before = self.bound.apply(configured.clone());
         let mut after = self.bound.apply(new.clone());
-        operators::complete(&mut after, &operators::read(&new)?)?;
         let trust = &self.parts.trust;
-        let mut prepared = prepare(&after, &plan, trust)?;
+        let mut snapshot = trust.compile(&mut after)?;
+        wait_for(snapshot.load(Some(&*trust.resolver)))?;
+        let mut prepared = prepare(&after, snapshot, trust)?;
         if self.parts.monitoring.is_some() {
             prepared.monitoring = Some(https::config(after.tls.as_ref())?);
         }
-        let rules = trust.rules.load_full();
-        wait_for(prepared.jwts.load(&rules, Some(&*trust.resolver)))?;
         let staples = wait_for(Staples::get(&after));
+        let log = Log::open(&after.logging)?;
+        // The last step that can fail, and the first that changes anything.
         self.parts.files.write(&after)?;
-        self.parts.log.apply(&after.logging)?;
+        self.parts.log.apply(&after.logging, log);
         let was_restarted = self.switch_jetstream(&mut after);
         self.parts.jetstream.announce_domain(&after);
         // If it could not be turned on, the next reload tries it again.
@@ -269,12 +267,7 @@ impl Reloader {
         }
         parts.hub.set_advertised(client_port::advertised(after));
         parts.trust.callouts.set_tags(&after.server_tags);
-        prepared.token_issuers.start();
-        parts
-            .trust
-            .token_issuers
-            .store(Arc::new(prepared.token_issuers));
-        self.apply_to_accounts(before, after, prepared.rules, prepared.jwts);
+        self.install(before, after, plan, prepared.snapshot);
         // After the accounts, which new remotes may be bound to.
         parts.hub.leaves.set_options(prepared.leafnodes);
         if let Some(gateway) = prepared.gateway {
@@ -290,30 +283,25 @@ impl Reloader {
         parts.sources.set_facts(facts);
     }
 
-    fn apply_to_accounts(
-        &self,
-        before: &Options,
-        after: &Options,
-        rules: Option<Authenticator>,
-        jwts: resolver::Snapshot,
-    ) {
+    fn install(&self, before: &Options, after: &Options, plan: &Plan, snapshot: Snapshot) {
         let Parts { hub, trust, .. } = &self.parts;
-        // The accounts were validated when the options were read.
-        let log_error = |updated: anyhow::Result<()>| {
-            if let Err(error) = updated {
-                tracing::error!("cannot apply all account changes: {error:#}");
-            }
-        };
+        let Snapshot { logins, accounts } = snapshot;
+        logins.token_issuers.start();
+        trust.token_issuers.store(Arc::new(logins.token_issuers));
+        let changed = plan.parts();
+        // The server's tags are an input of callouts.
+        let affects_callout =
+            after.authorization.auth_callout.is_some() && changed.contains(&Part::Facts);
+        let users_change = changed.contains(&Part::Accounts) || affects_callout;
         let is_switched = before.jetstream.enabled != after.jetstream.enabled;
-        let users_change = rules.is_some();
-        if let Some(rules) = rules {
-            trust.rules.store(Arc::new(rules));
+        if users_change {
+            trust.rules.store(Arc::new(logins.rules));
         }
         if users_change || is_switched {
             let engine = self.parts.jetstream.running().get();
-            log_error(accounts::update(before, after, hub, engine.as_ref()));
+            accounts::update(before, after, accounts, hub, engine.as_ref());
         }
-        let is_retyped = trust.resolver.install(jwts);
+        let is_retyped = trust.resolver.install(logins.jwts);
         if is_switched {
             self.parts.claims.reapply(after, &trust.resolver);
         }
@@ -348,30 +336,10 @@ fn wait_for<T>(work: impl Future<Output = T>) -> T {
     tokio::task::block_in_place(|| Handle::current().block_on(work))
 }
 
-fn prepare(options: &Options, plan: &Plan, trust: &Trust) -> anyhow::Result<Prepared> {
-    if let Some(reason) = unserved::find(options) {
-        bail!(reason);
-    }
+fn prepare(options: &Options, snapshot: Snapshot, trust: &Trust) -> anyhow::Result<Prepared> {
     let ocsp_registry = &trust.ocsp_registry;
-    let token_issuers = TokenIssuers::new(&options.token_issuers, &trust.token_issuers.load())?;
-    let changed = plan.parts();
-    // The server's tags are an input of callouts.
-    let affects_callout =
-        options.authorization.auth_callout.is_some() && changed.contains(&Part::Facts);
-    let rules = match changed.contains(&Part::Accounts) || affects_callout {
-        true => {
-            let operators = operators::read(options)?;
-            Some(Authenticator::new(auth_rules::rules(
-                options,
-                operators,
-                &token_issuers,
-            )))
-        }
-        false => None,
-    };
     Ok(Prepared {
-        rules,
-        token_issuers,
+        snapshot,
         tls: client_port::tls_options(options, ocsp_registry)?,
         monitoring: None,
         websocket: websocket::hub_options(options, ocsp_registry)?,
@@ -381,6 +349,5 @@ fn prepare(options: &Options, plan: &Plan, trust: &Trust) -> anyhow::Result<Prep
         leafnodes: leafnodes::hub_options(options, ocsp_registry)?,
         gateway: gateways::hub_options(options)?,
         authorities: Authorities::read(options)?,
-        jwts: resolver::Snapshot::compile(options, &trust.rules.load(), Some(&*trust.resolver))?,
     })
 }

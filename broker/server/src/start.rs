@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use identity::nkey::{KeyPair, Kind};
 use resolver::service::ClaimsService;
+use settings::Options;
 use settings::flags::Flags;
-use settings::{Options, unserved};
 use system::{self, SystemServices};
 use tokio::time::timeout;
 
@@ -19,11 +19,12 @@ use crate::listeners::Listeners;
 use crate::logging::Log;
 use crate::reload::{Bound, Parts, Reloader};
 use crate::signals::{Action, Signals};
+use crate::snapshot::Snapshot;
 use crate::switch::Switch;
 use crate::trust::Trust;
 use crate::{
-    NATS_VERSION, accounts, auth_rules, client_port, descriptors, leafnodes, monitoring, old_store,
-    system_account, volume_id, warnings,
+    NATS_VERSION, auth_rules, client_port, descriptors, leafnodes, monitoring, system_account,
+    volume_id, warnings,
 };
 
 /// How long shutdown waits for connections to close.
@@ -31,11 +32,13 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs a server with these options until a signal ends it.
 pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Result<()> {
-    refuse_unsupported(&configured)?;
+    warnings::log(&configured);
     let mut signals = Signals::new()?;
     let server_key = KeyPair::from_entropy(Kind::Server, rand::random());
     let server_id = server_key.public_key();
     log_banner(&configured, &server_id);
+    let mut options = configured.clone();
+    let mut snapshot = Snapshot::compile(&mut options, None)?;
     if configured.jetstream.enabled {
         let Some(waited) = signals.unless_stopped(volume_id::wait()).await else {
             return Ok(());
@@ -45,8 +48,8 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     client_port::log_protocol(&configured);
     descriptors::raise_limit(configured.limits.max_connections as u64);
 
-    let mut options = configured.clone();
-    let trust = Trust::open(&mut options, server_key, false).await?;
+    snapshot.load(None).await?;
+    let trust = Trust::open(&options, snapshot.logins, server_key).await?;
     trust.resolver.save_pending();
     let mut listeners = Listeners::reserve(&mut options).await?;
     let preparing = options.clone();
@@ -56,7 +59,7 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     };
     let import = import?.context("JetStream")?;
     let hub = trust.open_hub(&options, server_id)?;
-    accounts::create(&options, &hub)?;
+    snapshot.accounts.install(&options, &hub);
     let jetstream = Arc::new(Switch::new(&hub, trust.jetstream.clone()));
     start_jetstream(&jetstream, &options, import.as_ref()).await?;
     let (import, finished_import) = match import {
@@ -180,14 +183,6 @@ async fn shut_down(system: &OnceLock<SystemServices>, parts: &Parts) {
     parts.trust.ocsp_registry.save();
     parts.files.remove();
     tracing::info!("Server Exiting..");
-}
-
-pub(crate) fn refuse_unsupported(options: &Options) -> anyhow::Result<()> {
-    warnings::log(options);
-    if let Some(reason) = unserved::find(options) {
-        bail!(reason);
-    }
-    old_store::refuse_pin(options)
 }
 
 fn log_banner(options: &Options, server_id: &str) {

@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 
 use arc_swap::ArcSwap;
 use engine::Running;
-use identity::authenticator::Authenticator;
 use identity::nkey::KeyPair;
 use monitor::{Sources, TrustStats};
 use parking_lot::Mutex;
@@ -18,8 +17,9 @@ use tokio::sync::Notify;
 
 use crate::auth::Gate;
 use crate::callout::{Authorities, Callouts};
+use crate::client_port;
+use crate::snapshot::{Current, Logins, Snapshot};
 use crate::token_issuers::TokenIssuers;
-use crate::{auth_rules, client_port, operators};
 
 /// The parts of a server that authenticate connections. A reload updates them.
 pub struct Trust {
@@ -37,24 +37,14 @@ pub struct Trust {
 }
 
 impl Trust {
-    /// Reads the operator and account JWTs, and fetches OCSP staples. Unset `options` are filled from the operators'
-    /// claims.
+    /// Installs the logins of a snapshot, and fetches OCSP staples.
     pub async fn open(
-        options: &mut Options,
+        options: &Options,
+        logins: Logins,
         server_key: KeyPair,
-        is_dry_run: bool,
     ) -> anyhow::Result<Trust> {
-        let operators = operators::read(options)?;
-        operators::complete(options, &operators)?;
-        let issuers = TokenIssuers::new(&options.token_issuers, &TokenIssuers::default())?;
-        let rules = Authenticator::new(auth_rules::rules(options, operators, &issuers));
-        let mut jwts = resolver::Snapshot::compile(options, &rules, None)?;
-        crate::system_account::refuse_missing(options, |account| jwts.may_resolve(account))?;
-        if !is_dry_run {
-            jwts.load(&rules, None).await?;
-        }
-        let rules: CurrentRules = Arc::new(ArcSwap::from_pointee(rules));
-        let resolver = Resolver::new(rules.clone(), jwts);
+        let rules: CurrentRules = Arc::new(ArcSwap::from_pointee(logins.rules));
+        let resolver = Resolver::new(rules.clone(), logins.jwts);
         let revoked = Arc::new(Notify::new());
         let stapling = Staples::get(options).await?.install(&revoked);
         let ocsp_registry = Registry::new(options);
@@ -66,12 +56,22 @@ impl Trust {
             rules,
             resolver,
             callouts: Arc::new(callouts),
-            token_issuers: Arc::new(ArcSwap::from_pointee(issuers)),
+            token_issuers: Arc::new(ArcSwap::from_pointee(logins.token_issuers)),
             ocsp_registry,
             jetstream: Running::default(),
             stapling: Mutex::new(stapling),
             revoked,
         })
+    }
+
+    /// Compiles the options of a reload. Changes nothing.
+    pub fn compile(&self, options: &mut Options) -> anyhow::Result<Snapshot> {
+        let token_issuers = self.token_issuers.load_full();
+        let current = Current {
+            token_issuers: &token_issuers,
+            resolver: &self.resolver,
+        };
+        Snapshot::compile(options, Some(current))
     }
 
     /// Creates a hub that authenticates with these parts.

@@ -156,13 +156,14 @@ async fn a_revocation_takes_effect_without_a_disk_and_is_stored_later() {
 }
 
 #[tokio::test]
-async fn a_reload_with_an_unusable_jwt_changes_nothing() {
+async fn a_failed_reload_changes_nothing() {
     let keys = Keys::new();
     let other = KeyPair::new_account();
     let issued = |at_s| keys.account(&other, at_s, &json!({}));
     let mut truncated = issued(20);
     truncated.truncate(truncated.len() - 4);
-    for unusable in [truncated, issued(5)] {
+    let unusable_log = "log_file: \"/dev/null/server.log\"\n";
+    for (of_other, more) in [(truncated, ""), (issued(5), ""), (issued(20), unusable_log)] {
         let files = tempfile::tempdir().unwrap();
         let config = |of_tenant: String, of_other: String, pid_file: &str| {
             let preload = format!(
@@ -182,7 +183,7 @@ async fn a_reload_with_an_unusable_jwt_changes_nothing() {
         let mut broker = Broker::start(setup).await;
         broker.logs("Server is ready").await;
 
-        broker.reconfigure(&config(keys.revoking(20), unusable, "two.pid"));
+        broker.reconfigure(&(config(keys.revoking(20), of_other, "two.pid") + more));
         broker.logs("Failed to reload server configuration").await;
         keys.expect(&broker, true).await;
         assert_eq!(pid_files(), [true, false]);

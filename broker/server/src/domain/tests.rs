@@ -36,7 +36,8 @@ async fn all_of_jetstream_is_reached_through_its_domain() {
         ..Options::default()
     };
     let hub = Hub::new(sockets::Options::default(), Arc::new(AllowAll));
-    accounts::create(&options, &hub).unwrap();
+    let configured = accounts::Accounts::compile(&options).unwrap();
+    configured.install(&options, &hub);
     let store_dir = options.jetstream.data_dir(&std::env::temp_dir());
     let started = JetStream::start(&options, &hub, store_dir, false, &Default::default()).await;
     let Ok(crate::jetstream::Started::Running(jetstream)) = started else {

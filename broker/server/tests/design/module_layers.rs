@@ -29,7 +29,7 @@ const LAYERS: [(&str, &str); 5] = [
     (
         "server",
         "archive bootstrap bus callout descriptors files https limits listen logging memory old_store operators sharing \
-         signals sizing socket_memory resident runtime system_account store_location transport uplinks varz volume_id warnings mqtt websocket token_issuers auth_rules auth domain accounts routes \
+         signals sizing socket_memory resident runtime system_account store_location transport uplinks varz volume_id warnings mqtt websocket token_issuers auth_rules auth domain account_settings accounts snapshot routes \
          gateways leafnodes client_port links jetstream switch monitoring claims import listeners trust reload start check",
     ),
 ];
