@@ -8,6 +8,7 @@
 //! - [`retained`]: retained messages between MQTT session stores.
 //! - [`imported`]: subscribers in an account that imports a stream.
 //! - [`service`], [`responses`] and [`latency`]: requests to an imported service, their responses and their timing.
+//! - [`withdrawal`]: ends the deliveries whose grant is gone.
 //!
 //! The parts are one unit because delivery is recursive: a message that crosses an import, a response that returns
 //! through one and a latency event are each delivered again, in another account or on another subject.
@@ -21,6 +22,7 @@ mod reply;
 mod responses;
 mod retained;
 mod service;
+mod withdrawal;
 
 use std::sync::Arc;
 
@@ -151,7 +153,7 @@ fn to_other_account(message: &Message<'_>, sub: &Sub, trace: Option<&Arc<Trace>>
         return false;
     }
     match &sub.target {
-        Target::Service(link) => service::deliver(message, link, trace),
+        Target::Service(link) => service::deliver(message, sub, link, trace),
         Target::Shadow(shadow) => imported::deliver(message, shadow, sub, trace),
         Target::Client(_) | Target::Encoded(_) | Target::Handler(_) | Target::Link(_) => false,
     }

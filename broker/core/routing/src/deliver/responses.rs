@@ -194,6 +194,8 @@ impl Listener {
             account: self.account.upgrade()?,
             reply: response.reply.into(),
             service: expected.service.clone(),
+            request: expected.request.clone(),
+            is_reverse: !expected.is_reverse,
             kind: expected.kind,
             threshold: expected.threshold,
             share: false,

@@ -19,14 +19,21 @@ use crate::{
         message::Message,
         pending::{PendingResponse, Token},
         registry::Registry,
+        subscription::Sub,
         trace::{self, Trace},
     },
     request_info, reserved,
     sharing_rules::ResponseKind,
 };
 
-/// Forwards a request into the exporting account. Returns whether any subscriber received it.
-pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Trace>>) -> bool {
+/// Forwards a request that matched the import's subscription `sub` into the exporting account. Returns whether any
+/// subscriber received it.
+pub fn deliver(
+    message: &Message<'_>,
+    sub: &Sub,
+    link: &ServiceLink,
+    trace: Option<&Arc<Trace>>,
+) -> bool {
     // The server where it was published has already applied the import.
     let is_taken = message.relayed.is_some_and(|relayed| !relayed.uses_imports);
     if is_taken || !import_chain::may_cross(message.chain, &link.service) {
@@ -37,13 +44,13 @@ pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Tra
         return false;
     };
     let renamed = link.renaming.as_ref().map(|it| it.undo(&message.subject));
-    let subject = match &renamed {
+    let imported = match &renamed {
         None => message.subject.as_bytes(),
         Some(Some(name)) => &name[..],
         Some(None) => return false,
     };
-    let mapped = link.exporter.mapped(subject);
-    let Some(subject) = Field::new(mapped.as_deref().unwrap_or(subject)) else {
+    let mapped = link.exporter.mapped(imported);
+    let Some(subject) = Field::new(mapped.as_deref().unwrap_or(imported)) else {
         return false;
     };
     let is_snapshot_chunk = message
@@ -58,25 +65,7 @@ pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Tra
         },
         before: message.chain,
     };
-    // The requester chose where a response goes, and may not be allowed to publish there itself.
-    if import_chain::includes(message.chain, Crossing::Response)
-        && (reserved::is_api_request(&subject) || reserved::is_consumer_reply(&subject))
-        && !reserved::is_consumer_reply(&message.subject)
-    {
-        return false;
-    }
-    // The same applies to a response that this server sends directly. The server's own requests all have a reply
-    // subject.
-    if message.origin.kind == Origin::SYSTEM.kind
-        && message.reply.is_none()
-        && reserved::is_api_request(&subject)
-    {
-        return false;
-    }
-    // The new reply subject would hide that a consumer sent the request, and so bypass `Handler::reads_consumers`.
-    if reserved::is_server_api(&subject)
-        && import_chain::includes(Some(&chain), Crossing::FromConsumer)
-    {
+    if is_forged_server_request(message, &subject, &chain) {
         return false;
     }
     let is_dry_run = trace.is_some_and(|trace| trace.is_dry_run());
@@ -96,6 +85,8 @@ pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Tra
             account: importer.clone(),
             reply: reply.as_bytes().into(),
             service: link.service.clone(),
+            request: imported.into(),
+            is_reverse: false,
             kind: link.responses,
             threshold: link.threshold,
             share: link.share,
@@ -104,6 +95,11 @@ pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Tra
         let Some(token) = token else {
             return false;
         };
+        // The import may have ended, and its responses been rechecked, just before this one was registered.
+        if sub.is_closed() && !importer.links.lock().covers(link.exporter.name(), imported) {
+            responses.forget(token);
+            return false;
+        }
         let subject = match is_measured {
             true => responses.measured_subject(token),
             false => responses.subject(token),
@@ -124,7 +120,7 @@ pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Tra
     };
     let delivered = match trace {
         None => deliver::deliver_uncached(&request, NoTrace),
-        Some(trace) => deliver_traced(&request, link, trace, &importer),
+        Some(trace) => deliver_traced(&request, imported, link, trace, &importer),
     };
     if !delivered && let Some((token, _)) = expected {
         responses.no_responders(token);
@@ -132,10 +128,36 @@ pub fn deliver(message: &Message<'_>, link: &ServiceLink, trace: Option<&Arc<Tra
     delivered
 }
 
+/// Whether the message would reach a server's API on `subject` without its sender's permissions having been checked.
+fn is_forged_server_request(
+    message: &Message<'_>,
+    subject: &[u8],
+    chain: &ImportChain<'_>,
+) -> bool {
+    // The requester chose where a response goes, and may not be allowed to publish there itself.
+    if import_chain::includes(message.chain, Crossing::Response)
+        && (reserved::is_api_request(subject) || reserved::is_consumer_reply(subject))
+        && !reserved::is_consumer_reply(&message.subject)
+    {
+        return true;
+    }
+    // The same applies to a response that this server sends directly. The server's own requests all have a reply
+    // subject.
+    if message.origin.kind == Origin::SYSTEM.kind
+        && message.reply.is_none()
+        && reserved::is_api_request(subject)
+    {
+        return true;
+    }
+    // The new reply subject would hide that a consumer sent the request, and so bypass `Handler::reads_consumers`.
+    reserved::is_server_api(subject) && import_chain::includes(Some(chain), Crossing::FromConsumer)
+}
+
 /// Delivers a traced request. Other servers see it only in the exporting account, so they send their reports to a
 /// subject there, from which they are forwarded to the trace's destination.
 fn deliver_traced(
     request: &Message<'_>,
+    imported: &[u8],
     link: &ServiceLink,
     trace: &Arc<Trace>,
     importer: &Arc<Account>,
@@ -158,6 +180,8 @@ fn deliver_traced(
         account: importer.clone(),
         reply: trace.destination(block).into(),
         service: link.service.clone(),
+        request: imported.into(),
+        is_reverse: false,
         kind: ResponseKind::Stream,
         threshold: link.threshold,
         share: false,

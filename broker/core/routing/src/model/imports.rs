@@ -70,6 +70,17 @@ pub struct Links {
     pub(crate) by_exporter: BTreeMap<String, Vec<ActiveImport>>,
 }
 
+impl Links {
+    /// Whether a service import from `exporter` covers a request, whose subject is as the exporter names it.
+    pub(crate) fn covers(&self, exporter: &str, request: &[u8]) -> bool {
+        let mut imports = self.by_exporter.get(exporter).into_iter().flatten();
+        imports.any(|active| {
+            matches!(active.binding, Binding::Service(_))
+                && subject::matches(active.import.subject.as_bytes(), request)
+        })
+    }
+}
+
 pub(crate) struct ActiveImport {
     pub import: Import,
     /// The export that allows it, without its access list.

@@ -18,7 +18,7 @@ use crate::{import_chain::Service, sharing_rules::ResponseKind};
 /// Limit on one account's pending responses. Each requesting account has an equal share; a request beyond it gets no
 /// responders.
 const PENDING_MAX: usize = 262_144;
-/// Estimated memory of an entry without its reply subject.
+/// Estimated memory of an entry without its subjects.
 const ENTRY_BYTES: usize = 192;
 /// Limit on the entries that one expiry pass checks.
 const CHECKED_AT_ONCE: usize = 8192;
@@ -33,6 +33,10 @@ pub struct PendingResponse {
     pub reply: Box<[u8]>,
     /// The requested service.
     pub service: Arc<Service>,
+    /// The subject that the import gave the request. The response is forwarded only while an import covers it.
+    pub request: Arc<[u8]>,
+    /// The exporting account awaits it, because its own response had a reply subject.
+    pub is_reverse: bool,
     pub kind: ResponseKind,
     /// The timeout for the next response message.
     pub threshold: Duration,
@@ -43,7 +47,7 @@ pub struct PendingResponse {
 
 impl PendingResponse {
     fn memory_bytes(&self) -> u64 {
-        (ENTRY_BYTES + self.reply.len()) as u64
+        (ENTRY_BYTES + self.reply.len() + self.request.len()) as u64
     }
 
     fn requester_key(&self) -> usize {
@@ -118,6 +122,17 @@ impl PendingTable {
         Some(expected)
     }
 
+    /// Removes and returns the entries for which `ends` holds.
+    pub fn remove_if(
+        &mut self,
+        ends: impl Fn(&PendingResponse) -> bool,
+    ) -> Vec<(Token, PendingResponse)> {
+        let ended = self.iter().filter(|(_, expected)| ends(expected));
+        let tokens: Vec<Token> = ended.map(|(token, _)| token).collect();
+        let remove = |token: Token| Some((token, self.remove(token)?));
+        tokens.into_iter().filter_map(remove).collect()
+    }
+
     /// Removes the entry for a response, or copies it if more responses may follow.
     pub fn take(&mut self, token: Token, is_last: bool) -> Option<PendingResponse> {
         let (expected, since) = self.expected.get_mut(&token)?;
@@ -129,6 +144,8 @@ impl PendingTable {
             account: expected.account.clone(),
             reply: expected.reply.clone(),
             service: expected.service.clone(),
+            request: expected.request.clone(),
+            is_reverse: expected.is_reverse,
             kind: expected.kind,
             threshold: expected.threshold,
             share: expected.share,
@@ -187,6 +204,8 @@ mod tests {
                 account: "B".to_owned(),
                 subject: "req".to_owned(),
             }),
+            request: Arc::from(&b"req"[..]),
+            is_reverse: false,
             kind: ResponseKind::Singleton,
             threshold: Duration::from_secs(1),
             share: false,

@@ -83,6 +83,8 @@ impl Router {
         for pair in &pairs {
             by_importer.entry(&pair.importer).or_default().push(pair);
         }
+        // The accounts on either side of a service import that has ended or changed.
+        let mut parties: BTreeSet<String> = BTreeSet::new();
         // One at a time: while an importer has both an old and a new binding, its requests are forwarded twice.
         for (importer, pairs) in by_importer {
             let mut update = Update::default();
@@ -95,6 +97,10 @@ impl Router {
                     Binding::Service(sub) => {
                         sub.close();
                         batch::run(|| account.remove(&sub));
+                        if let Target::Service(link) = &sub.target {
+                            parties.insert(importer.to_owned());
+                            parties.insert(link.exporter.name().to_owned());
+                        }
                     }
                     Binding::Stream(stream) => old_streams.push(stream),
                 }
@@ -102,6 +108,9 @@ impl Router {
             // Add the new streams before removing the old ones, so that no message is missed.
             account.add_stream_links(update.new_streams);
             account.remove_stream_links(&old_streams);
+        }
+        for party in parties {
+            self.known_account(&party).recheck_responses();
         }
     }
 

@@ -538,3 +538,37 @@ async fn a_request_cannot_pass_for_a_devices_captured_message() {
         .await;
     request(&mut b, "svc", "hi").await;
 }
+
+#[tokio::test]
+async fn a_pending_response_lasts_as_long_as_an_import_covers_its_request() {
+    let server = start().await;
+    let import_only = |subject: &str| {
+        let streamed = Export {
+            responses: ResponseKind::Stream,
+            ..export(ShareKind::Service, "req.*")
+        };
+        share(&server, streamed, import(ShareKind::Service, subject, None));
+    };
+    import_only("req.*");
+    let mut requester = login(&server, "a").await;
+    let mut service = login(&server, "b").await;
+    service.send("SUB req.* 1\r\n").await;
+    service.sync().await;
+    requester.send("SUB inbox 1\r\n").await;
+    requester.send("PUB req.kept inbox 2\r\nhi\r\n").await;
+    let kept = request(&mut service, "req.kept", "hi").await;
+    requester.send("PUB req.ended inbox 2\r\nhi\r\n").await;
+    let ended = request(&mut service, "req.ended", "hi").await;
+
+    import_only("req.kept");
+    service.send(format!("PUB {ended} 6\r\nsecret\r\n")).await;
+    service.send(format!("PUB {kept} back 2\r\nok\r\n")).await;
+    let response = requester.message().await.unwrap();
+    assert_eq!(response.payload, "ok");
+
+    server.hub.router.set_sharing("B", Sharing::default());
+    for account in ["A", "B"] {
+        let pending = server.hub.router.account(account).pending_responses();
+        assert!(pending.is_empty(), "{account}: {pending:?}");
+    }
+}
