@@ -21,6 +21,7 @@ pub fn configured(account: &options::Account) -> Sharing {
     Sharing {
         exports: account.exports.iter().map(configured_export).collect(),
         imports: account.imports.iter().map(configured_import).collect(),
+        expires_at_s: None,
     }
 }
 
@@ -74,6 +75,7 @@ pub fn claimed(claims: &AccountClaims) -> Sharing {
         imports: imports
             .filter_map(|import| claimed_import(claims, import))
             .collect(),
+        expires_at_s: claims.expires_at_s,
     }
 }
 

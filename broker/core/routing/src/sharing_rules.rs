@@ -12,6 +12,8 @@ pub use settings::options::{Latency, ResponseKind, Sampling, ShareKind};
 pub struct Sharing {
     pub exports: Vec<Export>,
     pub imports: Vec<Import>,
+    /// The Unix time, in seconds, at which the account expires. From then on it neither exports nor imports.
+    pub expires_at_s: Option<i64>,
 }
 
 /// Subjects other accounts may use.
@@ -195,7 +197,7 @@ mod tests {
             "A",
             Sharing {
                 imports,
-                exports: Vec::new(),
+                ..Sharing::default()
             },
         );
         let due =
@@ -203,5 +205,35 @@ mod tests {
         assert_eq!(due, [0, 1, 0, 1, 1, 0, 1]);
         definitions.set("A", Sharing::default());
         assert!(definitions.take_transitions(200).is_empty());
+    }
+
+    #[test]
+    fn an_import_ends_while_either_account_is_expired() {
+        for expiring in ["A", "B"] {
+            let mut definitions = Definitions::default();
+            let exporter = Sharing {
+                exports: vec![export("req", Access::Public)],
+                ..Sharing::default()
+            };
+            let importer = Sharing {
+                imports: vec![import("req")],
+                ..Sharing::default()
+            };
+            definitions.set("A", importer);
+            definitions.set("B", exporter);
+            let lasting = Sharing::clone(&definitions.get(expiring));
+            let limited = Sharing {
+                expires_at_s: Some(100),
+                ..lasting.clone()
+            };
+            assert_eq!(definitions.set(expiring, limited).len(), 1);
+            let due = [99, 100, 101, 200].map(|now_s| definitions.take_transitions(now_s).len());
+            assert_eq!(due, [0, 1, 1, 0]);
+            assert!(definitions.authorize("A", &import("req"), 99).is_some());
+            assert!(definitions.authorize("A", &import("req"), 100).is_none());
+            assert_eq!(definitions.set(expiring, lasting).len(), 1);
+            assert!(definitions.authorize("A", &import("req"), 100).is_some());
+            assert!(definitions.take_transitions(0).is_empty());
+        }
     }
 }

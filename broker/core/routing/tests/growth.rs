@@ -193,7 +193,7 @@ fn export(router: &Arc<Router>, exporter: &str, access: Access) {
         exporter,
         Sharing {
             exports,
-            imports: Vec::new(),
+            ..Sharing::default()
         },
     );
 }
@@ -214,7 +214,7 @@ fn an_exporter_and_a_subscription_beside_other_imports() {
             "A",
             Sharing {
                 imports: imports.collect(),
-                exports: Vec::new(),
+                ..Sharing::default()
             },
         );
         subscribe(router, ">");

@@ -1,4 +1,4 @@
-//! Activates and deactivates imports when definitions or activation tokens change.
+//! Activates and deactivates imports when definitions change, and when accounts or activation tokens expire.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -39,7 +39,7 @@ impl Router {
         self.link(affected, &definitions);
     }
 
-    /// Rechecks the imports whose activation token has become valid or has expired.
+    /// Rechecks the imports whose activation token, or one of whose accounts, has become valid or has expired.
     pub fn check_activations(&self) {
         let mut definitions = self.sharing.lock();
         let affected = definitions.take_transitions(now_s());

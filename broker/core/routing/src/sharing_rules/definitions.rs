@@ -27,6 +27,8 @@ pub struct Definitions {
     pairs: BTreeMap<Pair, Vec<usize>>,
     /// The Unix times, in seconds, at which an activation token becomes valid or expires.
     transitions: BTreeMap<i64, BTreeSet<Pair>>,
+    /// The accounts that expire, by that time.
+    expiries: BTreeSet<(i64, String)>,
     checked_s: i64,
 }
 
@@ -58,12 +60,16 @@ impl Definitions {
             affected = self.replace_imports(account, &old.imports, &new.imports);
         }
         if old.exports != new.exports {
-            let first = Pair {
-                exporter: account.to_owned(),
-                importer: String::new(),
-            };
-            let pairs = self.pairs.range(first..).map(|(pair, _)| pair);
-            affected.extend(pairs.take_while(|it| it.exporter == account).cloned());
+            affected.extend(self.pairs_of_exporter(account));
+        }
+        if old.expires_at_s != new.expires_at_s {
+            if let Some(at_s) = old.expires_at_s {
+                self.expiries.remove(&(at_s, account.to_owned()));
+            }
+            if let Some(at_s) = new.expires_at_s {
+                self.expiries.insert((at_s, account.to_owned()));
+            }
+            affected.extend(self.pairs_of(account));
         }
         if new == Sharing::default() {
             self.accounts.remove(account);
@@ -77,6 +83,34 @@ impl Definitions {
                 .insert(account.to_owned(), Definition { sharing, exports });
         }
         affected
+    }
+
+    fn pairs_of_exporter(&self, account: &str) -> Vec<Pair> {
+        let first = Pair {
+            exporter: account.to_owned(),
+            importer: String::new(),
+        };
+        let pairs = self.pairs.range(first..).map(|(pair, _)| pair);
+        let own = pairs.take_while(|it| it.exporter == account);
+        own.cloned().collect()
+    }
+
+    /// The pairs in which an account exports or imports.
+    fn pairs_of(&self, account: &str) -> Vec<Pair> {
+        let mut pairs = self.pairs_of_exporter(account);
+        for import in &self.get(account).imports {
+            pairs.push(Pair {
+                exporter: import.account.clone(),
+                importer: account.to_owned(),
+            });
+        }
+        pairs
+    }
+
+    fn has_expired(&self, account: &str, now_s: i64) -> bool {
+        let definition = self.accounts.get(account);
+        let expires_at_s = definition.and_then(|it| it.sharing.expires_at_s);
+        expires_at_s.is_some_and(|at_s| at_s <= now_s)
     }
 
     /// Returns the pairs of the old and the new imports.
@@ -112,14 +146,19 @@ impl Definitions {
         old.iter().chain(new).map(pair).collect()
     }
 
-    /// The pairs with an activation token that has become valid or expired since the last call. The clock may go
-    /// backwards.
+    /// The pairs with an activation token or an account that has become valid or expired since the last call. The clock
+    /// may go backwards.
     pub(crate) fn take_transitions(&mut self, now_s: i64) -> BTreeSet<Pair> {
         let last_s = std::mem::replace(&mut self.checked_s, now_s);
-        let passed = self
-            .transitions
-            .range(last_s.min(now_s)..=last_s.max(now_s));
-        passed.flat_map(|(_, pairs)| pairs).cloned().collect()
+        let from_s = last_s.min(now_s);
+        let to_s = last_s.max(now_s);
+        let passed = self.transitions.range(from_s..=to_s);
+        let mut due: BTreeSet<Pair> = passed.flat_map(|(_, pairs)| pairs).cloned().collect();
+        let expiries = self.expiries.range((from_s, String::new())..);
+        for (_, account) in expiries.take_while(|(at_s, _)| *at_s <= to_s) {
+            due.extend(self.pairs_of(account));
+        }
+        due
     }
 
     pub(crate) fn imports(&self, pair: &Pair) -> impl Iterator<Item = &Import> {
@@ -157,6 +196,9 @@ impl Definitions {
     /// The export that allows an import: the one of exactly its subject, or else the first.
     pub(crate) fn authorize(&self, importer: &str, import: &Import, now_s: i64) -> Option<&Export> {
         work::add(1);
+        if self.has_expired(importer, now_s) || self.has_expired(&import.account, now_s) {
+            return None;
+        }
         let Definition { sharing, exports } = self.accounts.get(&import.account)?;
         let candidates = || {
             let positions = exports.matching(import.subject.as_bytes()).flatten();

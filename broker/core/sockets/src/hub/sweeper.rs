@@ -31,7 +31,7 @@ use crate::{
 /// The polling interval, and so the resolution of deadlines.
 const TICK: Duration = Duration::from_millis(250);
 /// Ticks between two checks for expired import activations.
-const ACTIVATION_TICKS: u32 = 8;
+const ACTIVATION_TICKS: u32 = 2;
 /// Ticks between two summaries of rate-limited events.
 const REPORT_TICKS: u32 = 4;
 /// The first ping comes early: it measures the round trip.

@@ -232,14 +232,14 @@ async fn an_imported_stream_reaches_a_leafnode_once_under_its_new_name() {
         "A",
         Sharing {
             exports: vec![export],
-            imports: Vec::new(),
+            ..Sharing::default()
         },
     );
     hub.hub.router.set_sharing(
         "$G",
         Sharing {
-            exports: Vec::new(),
             imports: vec![import],
+            ..Sharing::default()
         },
     );
     let mut leaf = bound_leaf(&hub.accept_leaves(|_| {}).await, "{}").await;

@@ -189,6 +189,7 @@ async fn who_imports_everything_does_not_send_answers_back() {
     let sharing = |exports: &[Export], imports: &[Import]| Sharing {
         exports: exports.to_vec(),
         imports: imports.to_vec(),
+        ..Sharing::default()
     };
     server.hub.router.set_sharing("A", sharing(&[], &imports));
     server.hub.router.set_sharing("B", sharing(&exports, &[]));
@@ -449,7 +450,7 @@ async fn the_system_account_exports_each_accounts_own_reports_by_default() {
             "A",
             Sharing {
                 imports: vec![import.clone()],
-                exports: Vec::new(),
+                ..Sharing::default()
             },
         );
         router.export_behind("A", &import).is_some()
@@ -466,8 +467,8 @@ async fn the_system_account_exports_each_accounts_own_reports_by_default() {
     router.set_sharing(
         "$SYS",
         Sharing {
-            imports: Vec::new(),
             exports: vec![private],
+            ..Sharing::default()
         },
     );
     assert!(!is_active("$SYS", "A.CONNZ"));
