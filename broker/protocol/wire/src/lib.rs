@@ -41,6 +41,7 @@ pub mod oversized;
 pub mod proxy;
 pub mod reserved;
 pub mod route;
+pub mod withdrawn_pulls;
 
 pub use connect::{ConnectOptions, SubjectPermission};
 pub use error::{CloseReason, Error};

@@ -1,14 +1,27 @@
 //! Ends the deliveries whose grant has been withdrawn.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
-use crate::model::{account::Account, pending::PendingResponse};
+use wire::{Field, withdrawn_pulls};
+
+use super::{NoTrace, deliver};
+use crate::{
+    batch,
+    model::{
+        account::Account,
+        delivery::Origin,
+        imports::ServiceLink,
+        message::Message,
+        pending::PendingResponse,
+        subscription::{Sub, Target},
+    },
+};
 
 impl Account {
     /// Ends the pending responses that no import covers any more. The caller holds the lock of the sharing definitions,
     /// because this locks an account's links while it holds the table of responses.
     pub(crate) fn recheck_responses(self: &Arc<Self>) {
-        self.end_responses(|expected| {
+        self.end_responses(&|expected: &PendingResponse| {
             let (importer, exporter) = match expected.is_reverse {
                 true => (self, &expected.account),
                 false => (&expected.account, self),
@@ -18,10 +31,82 @@ impl Account {
         });
     }
 
-    fn end_responses(self: &Arc<Self>, ends: impl Fn(&PendingResponse) -> bool) {
+    /// Ends pending responses, and the pulls that they answer. A leader on another server would otherwise go on
+    /// delivering to those, because it sees interest in all of this table's reply subjects.
+    fn end_responses(self: &Arc<Self>, ends: &dyn Fn(&PendingResponse) -> bool) {
         let Some(responses) = self.response_table.get() else {
             return;
         };
-        responses.table.lock().remove_if(ends);
+        let ended = responses.table.lock().remove_if(ends);
+        let mut replies: BTreeMap<Vec<u8>, Vec<Vec<u8>>> = BTreeMap::new();
+        for (token, expected) in ended {
+            let mapped = self.mapped(&expected.request);
+            let subject = mapped.unwrap_or_else(|| expected.request.to_vec());
+            if expected.is_reverse || !withdrawn_pulls::is_pull(&subject) {
+                continue;
+            }
+            let reply = match expected.measure.is_some() {
+                true => responses.measured_subject(token),
+                false => responses.subject(token),
+            };
+            replies.entry(subject).or_default().push(reply);
+        }
+        for (subject, filters) in replies {
+            self.end_pulls(&subject, &filters);
+        }
+    }
+
+    /// Ends the pulls that were sent to `subject`, which is mapped already, with a reply subject that matches one of the
+    /// filters.
+    pub(crate) fn end_pulls(self: &Arc<Self>, subject: &[u8], filters: &[Vec<u8>]) {
+        let mut matches = self.matches(subject);
+        for sub in matches.plain() {
+            if let Target::Service(link) = &sub.target {
+                self.end_imported_pulls(link, subject, filters);
+            }
+        }
+        matches.retain_plain(|sub: &Sub| !matches!(sub.target, Target::Service(_)));
+        let Some(subject) = Field::new(subject) else {
+            return;
+        };
+        for chunk in filters.chunks(withdrawn_pulls::FILTERS_MAX) {
+            let body = withdrawn_pulls::encode(chunk);
+            let notice = Message {
+                account: self,
+                subject,
+                shown: None,
+                reply: Field::new(withdrawn_pulls::REPLY),
+                header_len: 0,
+                body: &body,
+                origin: Origin::SYSTEM,
+                chain: None,
+                relayed: None,
+                export: None,
+            };
+            batch::run(|| deliver(&notice, &matches, NoTrace));
+        }
+    }
+
+    /// The exporting account knows these pulls by the reply subjects of their pending responses.
+    fn end_imported_pulls(
+        self: &Arc<Self>,
+        link: &ServiceLink,
+        subject: &[u8],
+        filters: &[Vec<u8>],
+    ) {
+        let request = match &link.renaming {
+            None => Some(subject.to_vec()),
+            Some(renaming) => renaming.undo(subject),
+        };
+        let Some(request) = request else {
+            return;
+        };
+        link.exporter.end_responses(&|expected: &PendingResponse| {
+            Arc::ptr_eq(&expected.account, self)
+                && expected.request[..] == request[..]
+                && filters
+                    .iter()
+                    .any(|filter| subject::matches(filter, &expected.reply))
+        });
     }
 }

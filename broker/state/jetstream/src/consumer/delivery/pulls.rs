@@ -2,6 +2,7 @@
 
 mod lost;
 mod snapshot;
+mod withdrawn;
 
 use std::collections::VecDeque;
 

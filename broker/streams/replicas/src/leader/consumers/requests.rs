@@ -7,6 +7,7 @@ use jetstream::consumer::ack::AckSubject;
 use jetstream::consumer::{AckPolicy, status};
 use wire::headers::Builder;
 use wire::lost_pull::LostPull;
+use wire::withdrawn_pulls;
 
 use super::Consumers;
 use crate::bus::Outgoing;
@@ -44,6 +45,12 @@ impl Consumers {
             return out.push(nobody_listens(&request.subject, reply));
         };
         let (now_ns, mut actions) = (replica.now_ns(), Vec::new());
+        if let Some(filters) = withdrawn_pulls::decode(&reply, &request.payload) {
+            self.with_source(replica, id, |delivery, _| {
+                delivery.end_withdrawn_pulls(&filters, &mut actions);
+            });
+            return self.perform(replica, id, actions, out);
+        }
         self.with_source(
             replica,
             id,
