@@ -199,6 +199,13 @@ impl Permissions {
         allowed && !denies(&compiled.subscribe_deny, subject, queue)
     }
 
+    /// Whether an allow entry for subscriptions is exactly this subject, rather than a wildcard that matches it.
+    pub fn names_subscription(&self, subject: &[u8]) -> bool {
+        let compiled = self.compiled.as_deref();
+        let allow = compiled.and_then(|compiled| compiled.subscribe_allow.as_ref());
+        allow.is_some_and(|allow| allow.iter().any(|entry| entry.subject == subject))
+    }
+
     /// Whether messages for this subscription must be asked for with [`Permissions::can_deliver`],
     /// because it is wider than something denied, or than what is allowed.
     pub fn filters_delivery(&self, subject: &[u8], queue: Option<&[u8]>) -> bool {

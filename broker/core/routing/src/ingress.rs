@@ -4,6 +4,7 @@
 //! are private to this crate, and its three callers all authorize first: [`Sender`] for clients and devices,
 //! [`Inbound`](crate::link::inbound::Inbound) for links, and [`Publisher`](crate::publisher::Publisher) for the server.
 
+mod reads;
 mod sender;
 mod throttle;
 

@@ -6,7 +6,7 @@ use identity::{Login, Permissions};
 use subject::MatchCache;
 use wire::{Field, client::Publish};
 
-use super::{Envelope, Principal, Refusal, Throttle, authorize};
+use super::{Envelope, Principal, Refusal, Throttle, authorize, reads::Reads};
 use crate::{
     deliver::{self, MaybeTrace, NoTrace},
     model::{
@@ -30,6 +30,7 @@ pub struct Sender {
     is_in_system_account: bool,
     has_direct_api: bool,
     cache: MatchCache<Sub>,
+    reads: Reads,
     pub throttle: Throttle,
 }
 
@@ -45,6 +46,7 @@ impl Sender {
             is_in_system_account: account.name() == router.system_account(),
             has_direct_api: login.has_direct_api,
             cache: router.match_cache(&account, MATCHES_CACHED),
+            reads: Reads::default(),
             throttle: Throttle::new(&account, connection.clone(), login),
             account,
             connection,
@@ -56,6 +58,40 @@ impl Sender {
         self.permissions = login.permissions.clone();
         self.has_direct_api = login.has_direct_api;
         self.throttle.set_login(login);
+    }
+
+    /// Ends the waiting pulls that the current permissions would refuse. Returns the deliver subjects of the push
+    /// consumers that the client created and may no longer create, except those that its permissions name explicitly.
+    pub fn recheck_reads(&mut self) -> Vec<Vec<u8>> {
+        let mut deliver_subjects = Vec::new();
+        self.reads.retain(|read| {
+            let is_direct = self.has_direct_api && reserved::is_local_jetstream(read.request);
+            let mapped = self.account.mapped(read.request).filter(|_| !is_direct);
+            let request = mapped.as_deref().unwrap_or(read.request);
+            if self.permissions.can_publish(request) {
+                return true;
+            }
+            match read.deliver_subject {
+                None => end_pulls(&self.account, &self.connection, request),
+                Some(subject) if self.permissions.names_subscription(subject) => return true,
+                Some(subject) => deliver_subjects.push(subject.to_vec()),
+            }
+            false
+        });
+        deliver_subjects
+    }
+
+    /// Ends all waiting pulls, because the login was withdrawn. Otherwise they would resume when the client logs in
+    /// with narrower credentials and subscribes to the same inboxes.
+    pub fn end_reads(&mut self) {
+        self.reads.retain(|read| {
+            if read.deliver_subject.is_none() {
+                let mapped = self.account.mapped(read.request);
+                let request = mapped.as_deref().unwrap_or(read.request);
+                end_pulls(&self.account, &self.connection, request);
+            }
+            false
+        });
     }
 
     pub fn account(&self) -> &Arc<Account> {
@@ -103,6 +139,7 @@ impl Sender {
         let (account, reply) = (&self.account, publish.reply.as_deref());
         if self.has_direct_api && reserved::is_local_jetstream(&publish.subject) {
             self.authorize(&publish.subject, reply)?;
+            self.reads.note(account, publish);
             accepted();
             deliver_direct(&self.message(publish), traced, unanswered);
             return Ok(());
@@ -114,6 +151,7 @@ impl Sender {
             false => None,
         };
         self.authorize(mapped.as_deref().unwrap_or(&publish.subject), reply)?;
+        self.reads.note(account, publish);
         accepted();
         let message = message(account, &self.connection, publish);
         if let Some(mapped) = &mapped {
@@ -174,6 +212,15 @@ fn message<'a>(
         relayed: None,
         export: None,
     }
+}
+
+/// Ends the pulls on a subject that deliver to one of the connection's subscriptions.
+fn end_pulls(account: &Arc<Account>, connection: &Connection, subject: &[u8]) {
+    let filters: Vec<Vec<u8>> = {
+        let subs = connection.subs.lock();
+        subs.iter().map(|sub| sub.subject().to_vec()).collect()
+    };
+    account.end_pulls(subject, &filters);
 }
 
 /// Delivers without the account's mappings and service imports.

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use identity::{Login, Permissions};
-use routing::{account::Account, connection::traits, ingress::Sender};
+use routing::{account::Account, connection::traits, ingress::Sender, subscription::Sub};
 use serde::de::IgnoredAny;
 use wire::{ConnectOptions, Error};
 
@@ -157,15 +157,22 @@ impl Session {
         self.max_subscriptions = max_subscriptions(login, server_limit);
     }
 
-    /// Checks the credentials again and removes subscriptions that are no longer allowed. A client whose user was
-    /// removed or moved to another account is closed without an error; its reconnect then gets the right outcome.
+    /// Checks the credentials again, and ends the pulls and subscriptions that are no longer allowed. A client whose user
+    /// was removed or moved to another account is closed without an error; its reconnect then gets the right outcome.
     pub(super) async fn try_reauthenticate(&mut self) -> Result<(), ReauthFailure> {
         let Some(account) = self.account().cloned() else {
             return Ok(());
         };
-        let login = login::reauthenticate(&self.clients.shared, &self.connection, &account).await?;
+        let outcome = login::reauthenticate(&self.clients.shared, &self.connection, &account).await;
+        if outcome.is_err()
+            && let Some(sender) = &mut self.sender
+        {
+            sender.end_reads();
+        }
+        let login = outcome?;
         self.apply_login(&login);
-        self.revoke_subscriptions(&account, &login.permissions);
+        let withdrawn = self.sender.as_mut().map(Sender::recheck_reads);
+        self.revoke_subscriptions(&account, &login.permissions, &withdrawn.unwrap_or_default());
         // The server cannot choose which subscriptions to keep.
         let count = self.connection.subs.lock().len();
         match count > self.subscriptions_allowed(&account) && count > self.reserved_subscriptions()
@@ -192,13 +199,24 @@ impl Session {
         }
     }
 
-    fn revoke_subscriptions(&self, account: &Account, permissions: &Permissions) {
+    /// Removes the subscriptions that the permissions deny, and those to the `withdrawn` deliver subjects.
+    fn revoke_subscriptions(
+        &self,
+        account: &Account,
+        permissions: &Permissions,
+        withdrawn: &[Vec<u8>],
+    ) {
         for sub in self.connection.subs.lock().iter() {
             sub.set_deny(permissions.delivery_filter(sub.subject(), sub.queue()));
         }
         let denied: Vec<_> = {
             let subs = self.connection.subs.lock();
-            let denied = |sub: &&_| !allowed(permissions, sub);
+            let denied = |sub: &&Sub| {
+                !permissions.can_subscribe(sub.subject(), sub.queue())
+                    || withdrawn
+                        .iter()
+                        .any(|subject| subject.as_slice() == sub.subject())
+            };
             subs.iter().filter(denied).cloned().collect()
         };
         for sub in denied {
@@ -214,8 +232,4 @@ impl Session {
             }
         }
     }
-}
-
-fn allowed(permissions: &Permissions, sub: &routing::subscription::Sub) -> bool {
-    permissions.can_subscribe(sub.subject(), sub.queue())
 }
