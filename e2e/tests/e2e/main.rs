@@ -62,4 +62,5 @@ mod switching;
 mod token_login;
 mod topologies;
 mod up;
+mod withdrawal;
 mod zones;

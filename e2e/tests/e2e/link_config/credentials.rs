@@ -92,10 +92,22 @@ pub fn jwt(issuer: &KeyPair, subject: &KeyPair, nats: Value) -> String {
     jwt_at(1, issuer, subject, nats)
 }
 
-pub fn jwt_at(issued_at_s: i64, issuer: &KeyPair, subject: &KeyPair, mut nats: Value) -> String {
+pub fn jwt_at(issued_at_s: i64, issuer: &KeyPair, subject: &KeyPair, nats: Value) -> String {
+    jwt_with_claims(issuer, subject, nats, json!({"iat": issued_at_s}))
+}
+
+/// The same with standard claims of the caller's, such as `iat` and `exp`.
+pub fn jwt_with_claims(
+    issuer: &KeyPair,
+    subject: &KeyPair,
+    mut nats: Value,
+    mut claims: Value,
+) -> String {
     nats["version"] = json!(2);
     let header = json!({"typ": "JWT", "alg": "ed25519-nkey"});
-    let claims = json!({"iat": issued_at_s, "iss": issuer.public_key(), "sub": subject.public_key(), "nats": nats});
+    claims["iss"] = json!(issuer.public_key());
+    claims["sub"] = json!(subject.public_key());
+    claims["nats"] = nats;
     let signed = [header, claims]
         .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
         .join(".");
