@@ -34,7 +34,7 @@ function newKey(kid, alg, type, options) {
 }
 
 // Replaces the provider with one that signs with this key, and publishes no other.
-function signWith(key) {
+function signWith(key, tokenSeconds = 600) {
   const client = (id) => ({
     client_id: id,
     client_secret: SECRET,
@@ -53,7 +53,7 @@ function signWith(key) {
     clients: ["billing", "stranger"].map(client),
     jwks: { keys: [key] },
     enabledJWA: { idTokenSigningAlgValues: [key.alg] },
-    ttl: { ClientCredentials: 600 },
+    ttl: { ClientCredentials: tokenSeconds },
     features: {
       clientCredentials: { enabled: true },
       devInteractions: { enabled: false },
@@ -96,12 +96,12 @@ async function userOf(token) {
   return `${account}/${user}`;
 }
 
-function configure(more = {}) {
+function configure() {
   const user = { user: "billing", token: { issuer: "corp", claims: { client_id: "billing" } } };
   const config = {
     listen: "127.0.0.1:-1",
     trace: true,
-    token_issuers: [{ name: "corp", issuer, audience: AUDIENCE, ...more }],
+    token_issuers: [{ name: "corp", issuer, audience: AUDIENCE }],
     accounts: { SHOP: { users: [user] } },
   };
   writeFileSync(join(dir, "server.conf"), JSON.stringify(config));
@@ -151,13 +151,17 @@ test("the broker follows the provider's keys through each kind of algorithm", as
   }
 });
 
-test("a client presents a new token each time its session ends", async (context) => {
-  configure({ max_session_age: "1s" });
-  broker.kill("SIGHUP");
-  await logs(/Reloaded: token_issuers/);
-  const fresh = await Promise.all(Array.from({ length: 4 }, () => tokenOf("billing")));
+test("a client presents a new token each time the last one expires", async (context) => {
+  const key = newKey("fifth", "ES256", "ec", { namedCurve: "P-256" });
+  const fresh = [];
+  // The first lifetime outlasts the broker's pause between two refreshes of the keys.
+  for (const tokenSeconds of [12, 15, 18, 600]) {
+    signWith(key, tokenSeconds);
+    fresh.push(await tokenOf("billing"));
+  }
+  await until(() => userOf(fresh.at(-1)));
   let logins = 0;
-  const authenticator = tokenAuthenticator(() => fresh[logins++ % fresh.length]);
+  const authenticator = tokenAuthenticator(() => fresh[Math.min(logins++, fresh.length - 1)]);
   const client = await connect({ servers, authenticator, reconnectTimeWait: POLL_MS });
   context.after(() => client.close());
   // The client would give up after two authentication errors.

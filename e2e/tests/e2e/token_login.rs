@@ -2,6 +2,7 @@
 
 mod provider;
 mod proxy;
+mod sessions;
 
 use std::path::Path;
 use std::process::{Command, Stdio};

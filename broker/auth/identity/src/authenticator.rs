@@ -17,6 +17,7 @@ mod leafnodes;
 mod passwords;
 mod scope;
 mod time_and_place;
+mod token_sessions;
 mod tokens;
 
 use std::collections::HashMap;

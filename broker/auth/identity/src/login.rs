@@ -71,8 +71,8 @@ pub struct TokenGrant {
     pub(crate) logged_in_at_s: i64,
     /// A random offset, so that sessions do not expire together.
     pub(crate) jitter: u64,
-    /// When the connection is closed without an error, so that the client presents a new token.
-    pub(crate) ends_at_s: Option<i64>,
+    /// When the connection is closed without an error, so that the client presents a new token. Never after the token expires.
+    pub(crate) ends_at_s: i64,
 }
 
 /// Limits of one connection; `None` is unlimited. The server's own limits apply besides.
@@ -98,8 +98,8 @@ impl Limits {
 }
 
 impl Login {
-    /// When the connection must end, Unix time in seconds: the user's token or the account's
-    /// expires, or the session reaches its maximum age.
+    /// When the connection must end, Unix time in seconds: the user's JWT or the account's
+    /// expires, or the session that an issuer's token began is over.
     pub fn ends_at_s(&self) -> Option<i64> {
         let ends = [
             self.expires_at_s,
@@ -109,13 +109,13 @@ impl Login {
         ends.into_iter().flatten().min()
     }
 
-    /// Whether the session reaches its maximum age before a JWT expires.
+    /// Whether the session that an issuer's token began is over before the user's JWT or the account's expires.
     pub fn ends_with_session(&self) -> bool {
         self.session_ends_at_s().is_some() && self.session_ends_at_s() == self.ends_at_s()
     }
 
     fn session_ends_at_s(&self) -> Option<i64> {
-        self.token.as_ref()?.ends_at_s
+        self.token.as_ref().map(|grant| grant.ends_at_s)
     }
 
     /// Whether it is the account's token that expires first.

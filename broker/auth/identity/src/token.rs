@@ -34,7 +34,7 @@ pub struct Issuer {
     pub keys: SharedKeys,
     /// Tokens that are valid for longer are refused.
     pub max_lifetime_s: i64,
-    /// Connections end at this age, or somewhat earlier.
+    /// Connections end at this age, or somewhat earlier, even if their token is still valid.
     pub max_session_s: Option<i64>,
 }
 
@@ -53,6 +53,8 @@ pub struct Selector {
 pub struct Verified {
     /// See [`Issuer::name`].
     pub issuer: String,
+    /// The `exp` claim, Unix time in seconds.
+    pub(crate) expires_at_s: i64,
     claims: Value,
 }
 
@@ -166,9 +168,10 @@ impl<'a> Presented<'a> {
         if !is_text_or_list_of_texts(&self.claims["aud"]) {
             return Err(Error::Malformed);
         }
-        check_times(&self.claims, issuer, now_s)?;
+        let expires_at_s = check_times(&self.claims, issuer, now_s)?;
         Ok(Verified {
             issuer: issuer.name.clone(),
+            expires_at_s,
             claims: self.claims.clone(),
         })
     }
@@ -218,7 +221,8 @@ fn is_text_or_list_of_texts(claim: &Value) -> bool {
     }
 }
 
-fn check_times(claims: &Value, issuer: &Issuer, now_s: i64) -> Result<(), Error> {
+/// Returns when the token expires.
+fn check_times(claims: &Value, issuer: &Issuer, now_s: i64) -> Result<i64, Error> {
     let time = |name: &str| match &claims[name] {
         Value::Null => Ok(None),
         value => value
@@ -239,7 +243,7 @@ fn check_times(claims: &Value, issuer: &Issuer, now_s: i64) -> Result<(), Error>
     let max_s = issuer.max_lifetime_s;
     match lifetime_s > max_s.saturating_add(CLOCK_SKEW_S) {
         true => Err(Error::Lifetime { lifetime_s, max_s }),
-        false => Ok(()),
+        false => Ok(expires_s),
     }
 }
 

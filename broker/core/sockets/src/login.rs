@@ -142,8 +142,8 @@ pub(crate) fn set_expiry(connection: &Connection, login: &Login) {
     connection.set_deadline_ms(deadline_ms);
 }
 
-/// Whether the connection's time is up because of `max_session_age`, which leaves its login valid.
-pub(crate) fn has_reached_session_age(connection: &Connection) -> bool {
+/// Whether the connection's time is up because it needs a new token from its issuer, which leaves its user valid.
+pub(crate) fn needs_new_token(connection: &Connection) -> bool {
     let facts = connection.facts.lock();
     let login = facts.login.as_deref();
     login.is_some_and(Login::ends_with_session) && connection.age_ms() >= connection.deadline_ms()

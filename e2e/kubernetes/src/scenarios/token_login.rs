@@ -96,6 +96,11 @@ pub async fn rotated(world: &mut World) -> anyhow::Result<Outcome> {
     );
 
     let of_old_key = request_token(NAMESPACE, AUDIENCE).await?;
+    // The pod's first token expires during the rotation.
+    let mut session = broker
+        .login(&of_old_key)
+        .await?
+        .context("the requested token is refused")?;
     scale_operator(world, 0).await?;
     signing_key(world, "stop").await?;
     let during_outage = broker.login(&of_old_key).await;
@@ -159,7 +164,7 @@ pub async fn rotated(world: &mut World) -> anyhow::Result<Outcome> {
     );
     allowed(&mut session)
         .await
-        .context("the first connection did not outlast the rotations")?;
+        .context("the connection did not outlast the rotations")?;
 
     let narrower = json!({"spec": {"permissions": {"publish": {"allow": ["orders.new"]}}}});
     wait(SOON, "the User is changed", async || {

@@ -259,7 +259,7 @@
     cache_file: [path, "", "File that keeps fetched keys, for a restart while the issuer is down."]
     refresh_interval: [duration, "`5m`", How often the file or URL is read again.]
     max_token_lifetime: [duration, "`24h`", Tokens that were issued for longer are refused.]
-    max_session_age: [duration, unlimited, "Connections are closed without an error at 80% to 100% of this age."]
+    max_session_age: [duration, until the token expires, "Connections are closed at 80% to 100% of this age, even if their token is still valid."]
 
 - title: Token
   block: true

@@ -29,8 +29,8 @@ pub struct TokenLimits {
     /// Tokens that were issued for longer are refused. Default: `1h` for ServiceAccounts, `24h` for OIDC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_token_lifetime: Option<Duration>,
-    /// Connections are closed at 80% to 100% of this age, so that clients reconnect with a current token. Default: a
-    /// connection outlives its token.
+    /// Connections are closed at 80% to 100% of this age, even if their token is still valid. Default: a connection ends
+    /// when its token expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_session_age: Option<Duration>,
 }

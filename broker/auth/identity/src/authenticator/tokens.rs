@@ -9,13 +9,11 @@ use super::admission::{Context, Proof};
 use super::callout::Verdict;
 use super::claims::Origin;
 use super::passwords::listed_claims;
+use super::token_sessions::issuer_hash;
 use super::{AuthError, Authenticator, Secret, User, hash_of};
 use crate::jwt::{AccountClaims, PasswordUser};
 use crate::token::{self, Issuer, Presented, Verified, is_jwt};
 use crate::{Login, TokenGrant};
-
-/// A session ends up to this fraction of its maximum age early, so that clients that started together do not reconnect together.
-const JITTER_DIVISOR: i64 = 5;
 
 /// What a client's token is to this server.
 pub(super) enum Offered<'a> {
@@ -78,27 +76,30 @@ impl Authenticator {
             return Err(refusal.map_or(AuthError::Refused, AuthError::Token));
         };
         let (account, name) = user.id();
+        let options = attempt.options;
         let grant = TokenGrant {
+            ends_at_s: verified.expires_at_s,
             token: verified,
             issuer_hash: issuer_hash(issuer),
             account: account.to_owned(),
             user: name.to_owned(),
             logged_in_at_s: attempt.now_s,
-            jitter: hash_of((&attempt.options.auth_token, attempt.nonce, attempt.now_s)),
-            ends_at_s: None,
+            jitter: hash_of((
+                &options.auth_token,
+                attempt.nonce,
+                attempt.peer,
+                attempt.now_s,
+            )),
         };
-        self.admit_selected(user, issuer, grant, context)
+        self.admit_selected(user, grant, context)
     }
 
-    /// Admits a connected client again. The token may have expired and its key may have been rotated out since; the issuer must
-    /// still be trusted, and the same user must still match.
+    /// Admits a connected client again. The same user must still match.
     pub(super) fn readmit_token(
         &self,
         grant: &TokenGrant,
         context: Context<'_>,
     ) -> Result<Verdict, AuthError> {
-        let mut issuers = self.rules.token_issuers.iter();
-        let issuer = issuers.find(|issuer| issuer_hash(issuer) == grant.issuer_hash);
         let user = match self.is_operator_mode() {
             true => {
                 let account = context.accounts.account(&grant.account);
@@ -116,8 +117,8 @@ impl Authenticator {
             }
         };
         // This closes the connection without an error, after which some clients would not reconnect.
-        let (issuer, user) = issuer.zip(user).ok_or(AuthError::UnknownUser)?;
-        self.admit_selected(user, issuer, grant.clone(), context)
+        let user = user.ok_or(AuthError::UnknownUser)?;
+        self.admit_selected(user, grant.clone(), context)
     }
 
     fn matching_users(&self, token: &Verified, context: Context<'_>) -> Vec<Selected<'_>> {
@@ -140,14 +141,10 @@ impl Authenticator {
     fn admit_selected(
         &self,
         user: Selected<'_>,
-        issuer: &Issuer,
-        mut grant: TokenGrant,
+        grant: TokenGrant,
         context: Context<'_>,
     ) -> Result<Verdict, AuthError> {
-        grant.ends_at_s = issuer.max_session_s.map(|age_s| {
-            let jitter_s = grant.jitter % (age_s / JITTER_DIVISOR + 1).unsigned_abs();
-            (grant.logged_in_at_s.saturating_add(age_s)).saturating_sub_unsigned(jitter_s)
-        });
+        let grant = self.confirm_token_grant(grant)?;
         let with_grant = |login: Login| Login {
             token: Some(Arc::new(grant)),
             ..login
@@ -197,8 +194,4 @@ fn is_listed_for(
 ) -> bool {
     let selector = listed.token.as_ref();
     selector.is_some_and(|it| it.matches(token)) && !account.is_revoked(key, listed.issued_at_s)
-}
-
-fn issuer_hash(issuer: &Issuer) -> u64 {
-    hash_of((&issuer.name, &issuer.issuer, &issuer.audience))
 }

@@ -288,7 +288,8 @@ fn check(connection: &Arc<Connection>, policy: &Policy) {
     if age >= Duration::from_millis(connection.deadline_ms()) {
         let error = match connection.facts.lock().login.as_deref() {
             None => Some(Error::AuthenticationTimeout),
-            // Some clients never reconnect after an authentication error.
+            // After `User Authentication Expired`, older Python clients never reconnect, and the JavaScript client
+            // gives up at the first refusal.
             Some(login) if login.ends_with_session() => None,
             Some(login) if login.ends_with_account() => Some(Error::AccountExpired),
             Some(_) => Some(Error::UserExpired),

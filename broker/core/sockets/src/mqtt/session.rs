@@ -204,11 +204,10 @@ impl Protocol for Session {
 
     fn write_final_output(&mut self) {
         let reason = self.host.connection.close_reason();
-        // No will is published for a user whose login has expired or been revoked.
+        // No will is published for a user that has expired or been revoked. A device that only needs a new token keeps its
+        // will, or it would appear online forever if it got none.
         let has_lost_login = match reason {
-            CloseReason::AuthenticationExpired => {
-                !login::has_reached_session_age(&self.host.connection)
-            }
+            CloseReason::AuthenticationExpired => !login::needs_new_token(&self.host.connection),
             reason => reason == CloseReason::Revocation,
         };
         if has_lost_login {

@@ -1,3 +1,5 @@
+use std::collections::BTreeSet;
+
 use base64::Engine;
 use base64::engine::general_purpose::{URL_SAFE, URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
@@ -174,7 +176,7 @@ fn each_fault_of_a_token_has_its_reason() {
         token(json!({"aud": ["a", "weir"], "nbf": NOW_S + 60, "iat": null})),
     ] {
         let login = login(&rules(), presenting(&token)).expect("a login");
-        assert_eq!((&*login.user, login.ends_at_s()), ("web", None));
+        assert_eq!(login.user, "web");
     }
 }
 
@@ -322,10 +324,9 @@ fn other_tokens_still_reach_a_shared_secret_and_the_callout() {
 }
 
 #[test]
-fn a_session_outlives_its_token_and_key_but_not_its_user_or_issuer() {
+fn a_session_ends_with_its_user_or_issuer() {
     let (rules, none) = (rules(), Accounts::default());
     let admitted = login(&rules, presenting(&token(Value::Null))).expect("a login");
-    rules.token_issuers[0].keys.set(key_set(&[jwk(2)]));
     assert!(again(&rules, &none, &admitted).is_ok());
     let changes: [fn(&mut Rules); 4] = [
         |rules| rules.users.clear(),
@@ -341,18 +342,38 @@ fn a_session_outlives_its_token_and_key_but_not_its_user_or_issuer() {
     }
 }
 
+/// How long a session lasts whose token has this much time left. `number` makes the token unique.
+fn session_length_s(rules: &Rules, remaining_s: i64, number: u8) -> i64 {
+    let token = token(json!({"exp": NOW_S + remaining_s, "jti": number}));
+    let admitted = login(rules, presenting(&token)).expect("a login");
+    let later = again(rules, &Accounts::default(), &admitted).expect("a login");
+    assert!(later.ends_with_session());
+    assert_eq!(later.ends_at_s(), admitted.ends_at_s());
+    admitted.ends_at_s().expect("an end") - NOW_S
+}
+
+#[test]
+fn sessions_end_at_different_times_shortly_before_their_tokens_expire() {
+    let mut rules = rules();
+    for max_session_s in [None, Some(86_400), Some(i64::MAX)] {
+        rules.token_issuers[0].max_session_s = max_session_s;
+        for (remaining_s, shortest_s) in [(1, 1), (19, 19), (60, 57), (600, 570), (3600, 3540)] {
+            let length_s = |number: u8| session_length_s(&rules, remaining_s, number);
+            let lengths: BTreeSet<i64> = (0..32).map(length_s).collect();
+            let allowed = shortest_s..=remaining_s;
+            assert!(lengths.iter().all(|it| allowed.contains(it)), "{lengths:?}");
+            assert_eq!(lengths.len() > 1, shortest_s < remaining_s, "{lengths:?}");
+        }
+    }
+}
+
 #[test]
 fn sessions_end_at_different_times_within_their_maximum_age() {
     let mut rules = rules();
-    rules.token_issuers[0].max_session_s = Some(1000);
-    let end = |number: u8| {
-        let admitted = login(&rules, presenting(&token(json!({"jti": number})))).expect("a login");
-        let later = again(&rules, &Accounts::default(), &admitted).expect("a login");
-        assert!(later.ends_with_session() && later.ends_at_s() == admitted.ends_at_s());
-        admitted.ends_at_s().expect("an end") - NOW_S
-    };
+    rules.token_issuers[0].max_session_s = Some(500);
+    let end = |number: u8| session_length_s(&rules, 600, number);
     let ends: Vec<i64> = (0..8).map(end).collect();
-    assert!(ends.iter().all(|age_s| (800..=1000).contains(age_s)));
+    assert!(ends.iter().all(|age_s| (400..=500).contains(age_s)));
     assert!(ends.iter().any(|age_s| *age_s != ends[0]));
 }
 
