@@ -114,7 +114,7 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
         announce()?;
         listeners
     };
-    reloader.parts().trust.token_issuers.load().start();
+    reloader.parts().trust.token_issuers.load().start(&hub);
     listeners.serve(&options, &hub)?;
     hub.leaves.set_options(leafnodes::hub_options(
         &options,

@@ -5,13 +5,14 @@
 
 mod source;
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use anyhow::Context;
-use identity::token::Issuer;
+use identity::token::{Issuer, KeySet};
 use monitor::TokenIssuerStats;
 use settings::options::TokenIssuer;
+use sockets::Hub;
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
@@ -69,14 +70,18 @@ impl TokenIssuers {
         Ok(TokenIssuers(issuers))
     }
 
-    /// Starts refreshing new sources, and has the others read their key files again.
-    pub fn start(&self) {
+    /// Starts refreshing new sources, and has the others read their key files again. Connections of `hub` end when
+    /// their token's key is withdrawn.
+    pub fn start(&self, hub: &Arc<Hub>) {
+        let hub = Arc::downgrade(hub);
         for (_, refresher) in &self.0 {
             let state = &refresher.state;
             if refresher.task.get().is_some() {
+                let earlier = state.source.keys.get();
                 state.source.reread_file();
+                state.enforce_withdrawals(&earlier, &hub);
             } else if state.source.can_change() {
-                let start = || task_cpu::spawn("resolver", state.clone().run());
+                let start = || task_cpu::spawn("resolver", state.clone().run(hub.clone()));
                 refresher.task.get_or_init(start);
             }
         }
@@ -146,11 +151,13 @@ impl Drop for Refresher {
 }
 
 impl State {
-    async fn run(self: Arc<Self>) {
+    async fn run(self: Arc<Self>, hub: Weak<Hub>) {
         let interval = self.source.refresh_interval();
         let pause = PAUSE.min(interval);
         loop {
+            let earlier = self.source.keys.get();
             self.source.refresh().await;
+            self.enforce_withdrawals(&earlier, &hub);
             let next = match self.source.error() {
                 Some(_) => interval.min(RETRY_INTERVAL),
                 None => interval,
@@ -159,6 +166,15 @@ impl State {
             sleep(pause).await;
             self.is_pausing.send_replace(false);
             timeout(next - pause, self.wanted.notified()).await.ok();
+        }
+    }
+
+    /// Ends the sessions whose key the source has withdrawn since it had the `earlier` keys.
+    fn enforce_withdrawals(&self, earlier: &KeySet, hub: &Weak<Hub>) {
+        if self.source.keys.get().withdraws_more_than(earlier)
+            && let Some(hub) = hub.upgrade()
+        {
+            hub.reauthenticate_token_logins();
         }
     }
 }

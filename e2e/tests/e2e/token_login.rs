@@ -264,14 +264,14 @@ async fn discovered_keys_rotate_outlast_an_outage_and_are_not_fetched_per_login(
     }
     assert!(provider.fetches() as u64 <= 1 + started.elapsed().as_secs() / 5);
 
-    let mut early = login(port, &token(&old)).await.expect("a login");
+    let early = login(port, &token(&old)).await.expect("a login");
     provider.publish(Some(jwks(&[&new])));
     until("the new key works", async || {
         login(port, &token(&new)).await
     })
     .await;
     assert_refused(port, &token(&old)).await;
-    assert!(may_publish(&mut early, "a").await);
+    assert_closed_without_error(early).await;
 
     provider.publish(None);
     let broker = Broker::start(broker.stop().await).await;
@@ -356,21 +356,25 @@ async fn fetched_keys_outlast_a_change_of_options_during_an_outage() {
 }
 
 #[tokio::test]
-async fn a_reload_reads_the_key_file_and_disconnects_only_removed_users() {
+async fn a_reload_reads_the_key_file_and_disconnects_only_removed_users_and_keys() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
-    let (file, [old, new]) = (dir.path().join("jwks.json"), ["old", "new"].map(Key::p256));
-    std::fs::write(&file, jwks(&[&old])).expect("room for a file");
+    let file = dir.path().join("jwks.json");
+    let [old, kept, new] = ["old", "kept", "new"].map(Key::p256);
+    std::fs::write(&file, jwks(&[&old, &kept])).expect("room for a file");
     let users = ["web", "batch"].map(|name| user(name, json!({"sub": name})));
     let extra = |users: &[Value]| config(ISSUER, json!({"jwks_file": file}), users);
     let mut broker = start(dir.path(), extra(&users)).await;
     let port = broker.setup.client_port;
     let token = |key: &Key, subject| key.sign(&claims(ISSUER, subject, Value::Null));
-    let mut stays = login(port, &token(&old, "web")).await.expect("a login");
-    let goes = login(port, &token(&old, "batch")).await.expect("a login");
+    let mut stays = login(port, &token(&kept, "web")).await.expect("a login");
+    let loses_key = login(port, &token(&old, "web")).await.expect("a login");
+    let loses_user = login(port, &token(&kept, "batch")).await.expect("a login");
 
-    std::fs::write(&file, jwks(&[&new])).expect("room for a file");
+    std::fs::write(&file, jwks(&[&kept, &new])).expect("room for a file");
+    broker.signal(Signal::HUP);
+    assert_closed_without_error(loses_key).await;
     broker.reconfigure(&extra(&users[..1]));
-    assert_closed_without_error(goes).await;
+    assert_closed_without_error(loses_user).await;
     assert!(may_publish(&mut stays, "a").await);
     assert_refused(port, &token(&old, "web")).await;
     assert_refused(port, &token(&new, "batch")).await;

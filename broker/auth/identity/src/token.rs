@@ -13,6 +13,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use self::keys::Fingerprint;
 pub use self::keys::{KeySet, KeySetError, SharedKeys};
 
 /// The longest token that is parsed.
@@ -55,6 +56,7 @@ pub struct Verified {
     pub issuer: String,
     /// The `exp` claim, Unix time in seconds.
     pub(crate) expires_at_s: i64,
+    signed_by: Fingerprint,
     claims: Value,
 }
 
@@ -164,7 +166,7 @@ impl<'a> Presented<'a> {
         if self.header.crit.is_some() {
             return Err(Error::CriticalHeader);
         }
-        self.check_signature(issuer)?;
+        let signed_by = self.check_signature(issuer)?;
         if !is_text_or_list_of_texts(&self.claims["aud"]) {
             return Err(Error::Malformed);
         }
@@ -172,12 +174,13 @@ impl<'a> Presented<'a> {
         Ok(Verified {
             issuer: issuer.name.clone(),
             expires_at_s,
+            signed_by,
             claims: self.claims.clone(),
         })
     }
 
-    /// Only the issuer's keys are tried, never one that the header carries or points to.
-    fn check_signature(&self, issuer: &Issuer) -> Result<(), Error> {
+    /// Returns the key that signed. Only the issuer's keys are tried, never one that the header carries or points to.
+    fn check_signature(&self, issuer: &Issuer) -> Result<Fingerprint, Error> {
         let algorithm = match self.header.alg.parse() {
             Ok(Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512) | Err(_) => {
                 return Err(Error::Algorithm(shown(&self.header.alg)));
@@ -201,7 +204,7 @@ impl<'a> Presented<'a> {
             }
             // The library's `decode` would refuse header fields that are not strings.
             match crypto::verify(self.signature, self.message.as_bytes(), &key.key, algorithm) {
-                Ok(true) => return Ok(()),
+                Ok(true) => return Ok(key.fingerprint),
                 Ok(false) => {
                     error = Error::Signature {
                         issuer: issuer.name.clone(),

@@ -106,7 +106,7 @@ impl Source {
         }
     }
 
-    /// A valid set without a usable key is an error, but takes effect: the issuer has withdrawn its keys.
+    /// A valid set without a usable key is an error, but takes effect: it refuses new logins, although it ends no session.
     fn install(&self, json: &[u8]) -> anyhow::Result<()> {
         self.keys.set(KeySet::parse(json)?);
         self.keys.get().usable()?;

@@ -151,6 +151,11 @@ pub async fn rotated(world: &mut World) -> anyhow::Result<Outcome> {
         },
     )
     .await;
+    let mut of_retired_key = session;
+    let mut session = broker
+        .login(&second)
+        .await?
+        .context("the pod's new token is refused")?;
     signing_key(world, "retire").await?;
     wait(LATER, "the old signing key is refused", async || {
         allowed(&mut session).await?;
@@ -158,13 +163,10 @@ pub async fn rotated(world: &mut World) -> anyhow::Result<Outcome> {
         Ok(())
     })
     .await;
-    ensure!(
-        broker.login(&second).await?.is_some(),
-        "the pod's new token is refused"
-    );
+    disconnected(&mut of_retired_key, "retirement").await;
     allowed(&mut session)
         .await
-        .context("the connection did not outlast the rotations")?;
+        .context("a connection of the new key did not outlast the old key")?;
 
     let narrower = json!({"spec": {"permissions": {"publish": {"allow": ["orders.new"]}}}});
     wait(SOON, "the User is changed", async || {
@@ -207,7 +209,7 @@ pub async fn rotated(world: &mut World) -> anyhow::Result<Outcome> {
     kubectl(&["delete", "namespace", RIVAL, NAMESPACE, "--wait=false"]).await?;
     Ok(Outcome::Passed(
         "a projected token logs in over NATS and MQTT, also without operator and API server; a connection outlasts a new signing \
-         key and a new token, and the old key is refused once retired; narrowing and deleting the User disconnect"
+         key and a new token; retiring its key, narrowing the User and deleting it disconnect"
             .to_owned(),
     ))
 }

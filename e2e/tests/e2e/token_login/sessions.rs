@@ -101,3 +101,55 @@ async fn every_kind_of_connection_ends_when_its_token_expires() {
     site.assert_session_resumes(&lasting).await;
     assert!(may_publish(&mut bystander, "a").await);
 }
+
+#[tokio::test]
+async fn only_the_withdrawal_of_its_key_ends_a_connection_with_a_valid_token() {
+    let dir = tempfile::tempdir().expect("temporary directories can be made");
+    let [old, new] = ["old", "new"].map(Key::p256);
+    let provider = Provider::start(jwks(&[&old])).await;
+    let options = json!({"ca": provider.ca, "refresh_interval": "1s"});
+    let site = Site::start(dir.path(), &provider.url, options).await;
+    let token = |key: &Key| key.sign(&claims(&provider.url, "web", Value::Null));
+    let mut connections = site.connect_all(&token(&old)).await;
+
+    // An outage, a broken key set, an empty one, and the start of a rotation.
+    for published in [
+        None,
+        Some("<html>".to_owned()),
+        Some(jwks(&[])),
+        Some(jwks(&[&new, &old])),
+    ] {
+        provider.publish(published);
+        // The second fetch begins after the broker has acted on the first.
+        let enough = provider.fetches() + 2;
+        until("two fetches", async || {
+            let fetches = provider.fetches();
+            (fetches >= enough).then_some(()).ok_or(fetches)
+        })
+        .await;
+        assert!(may_publish(&mut connections.client, "a").await);
+        connections.device.ping().await;
+    }
+    connections.leafnode.send("PING\r\n").await;
+    let pong = connections.leafnode.skip_to("PONG").await;
+    assert!(pong.is_some(), "the leafnode was closed");
+
+    let mut bystander = site.client(&token(&new)).await;
+    let (mut watcher, _) = device("watcher", &token(&new)).open(site.mqtt_port).await;
+    watcher.subscribe("state", 1).await;
+    provider.publish(Some(jwks(&[&new])));
+    assert_closed_without_error(connections.client).await;
+    let refusal = connections.leafnode.skip_to("-ERR").await;
+    assert_eq!(
+        refusal.as_deref(),
+        Some("-ERR 'Authorization Violation'\r\n")
+    );
+    assert_eq!(connections.device.closed().await, Some(NOT_AUTHORIZED));
+
+    site.assert_session_resumes(&token(&new)).await;
+    watcher
+        .publish(mqtt::Message::new("state", "no will", 1))
+        .await;
+    assert_eq!(watcher.receive().await.text(), "no will");
+    assert!(may_publish(&mut bystander, "a").await);
+}

@@ -14,11 +14,12 @@ const EXPIRY_JITTER_MAX_S: i64 = 60;
 const AGE_JITTER_DIVISOR: i64 = 5;
 
 impl Authenticator {
-    /// Checks that the grant's issuer is still trusted, and sets the end of the session by that issuer's current options.
-    /// The connection's deadline enforces that end.
+    /// Checks that the grant's issuer is still trusted and still publishes the token's key, and sets the end of the session
+    /// by that issuer's current options. The connection's deadline enforces that end.
     pub(super) fn confirm_token_grant(&self, grant: TokenGrant) -> Result<TokenGrant, AuthError> {
         let mut issuers = self.rules.token_issuers.iter();
         let issuer = issuers.find(|issuer| issuer_hash(issuer) == grant.issuer_hash);
+        let issuer = issuer.filter(|it| !it.keys.get().has_withdrawn_key_of(&grant.token));
         // This closes the connection without an error, after which some clients would not reconnect.
         let issuer = issuer.ok_or(AuthError::UnknownUser)?;
         Ok(TokenGrant {

@@ -5,10 +5,13 @@ use std::sync::{Arc, PoisonError, RwLock};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::Algorithm::{self, *};
-use jsonwebtoken::DecodingKey;
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk};
+use jsonwebtoken::{DecodingKey, DecodingKeyKind};
 use serde::Deserialize;
 use serde_json::Value;
+use sha2::{Digest, Sha256};
+
+use super::Verified;
 
 /// The most usable keys in one set. A token without a key id is tried against all of them.
 const KEYS_MAX: usize = 128;
@@ -23,7 +26,12 @@ pub(super) struct Key {
     /// They follow from the key, so that a token cannot choose a weaker kind.
     pub algorithms: Vec<Algorithm>,
     pub key: DecodingKey,
+    pub fingerprint: Fingerprint,
 }
+
+/// Identifies a public key by its value, because an issuer may change, reuse or omit key ids.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Fingerprint([u8; 32]);
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeySetError {
@@ -61,6 +69,22 @@ impl KeySet {
             0 => Err(KeySetError::Empty),
             count => Ok(count),
         }
+    }
+
+    /// Whether the issuer no longer publishes the key that signed this token. An empty set withdraws nothing: the keys
+    /// have not been fetched yet, or the issuer has a fault.
+    pub(crate) fn has_withdrawn_key_of(&self, token: &Verified) -> bool {
+        !self.0.is_empty() && !self.contains(token.signed_by)
+    }
+
+    /// Whether this set may withdraw a key that `earlier` did not.
+    pub fn withdraws_more_than(&self, earlier: &KeySet) -> bool {
+        let is_dropped = |key: &Key| !self.contains(key.fingerprint);
+        !self.0.is_empty() && (earlier.0.is_empty() || earlier.0.iter().any(is_dropped))
+    }
+
+    fn contains(&self, fingerprint: Fingerprint) -> bool {
+        self.0.iter().any(|key| key.fingerprint == fingerprint)
     }
 
     /// The keys that may have signed a token with this key id.
@@ -106,8 +130,19 @@ impl Key {
         (!algorithms.is_empty()).then_some(Key {
             id: jwk.common.key_id,
             algorithms,
+            fingerprint: Fingerprint::of(&key),
             key,
         })
+    }
+}
+
+impl Fingerprint {
+    fn of(key: &DecodingKey) -> Fingerprint {
+        let digest = match key.kind() {
+            DecodingKeyKind::SecretOrDer(bytes) => Sha256::digest(bytes),
+            DecodingKeyKind::RsaModulusExponent { n, .. } => Sha256::digest(n),
+        };
+        Fingerprint(digest.into())
     }
 }
 

@@ -64,6 +64,22 @@ impl Hub {
         }
     }
 
+    /// Checks the connections that logged in with an issuer's token again, after an issuer has withdrawn a key.
+    pub fn reauthenticate_token_logins(&self) {
+        // First, so that a login in progress either sees this or is already recorded.
+        self.shared.claim_changes.fetch_add(1, Ordering::AcqRel);
+        let router = &self.router;
+        for connection in [router.live_clients(), router.live_leafnodes()].concat() {
+            let has_token = {
+                let facts = connection.facts.lock();
+                facts.login.as_ref().is_some_and(|it| it.token.is_some())
+            };
+            if has_token {
+                connection.signal(signal::REAUTHENTICATE);
+            }
+        }
+    }
+
     /// Checks every client's credentials again, after users, permissions or account claims have changed. Rejected
     /// clients are disconnected, and subscriptions that are no longer allowed are removed.
     pub fn reauthenticate_all(&self) {

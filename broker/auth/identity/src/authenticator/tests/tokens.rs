@@ -342,6 +342,40 @@ fn a_session_ends_with_its_user_or_issuer() {
     }
 }
 
+#[test]
+fn a_session_ends_exactly_when_a_usable_key_set_lacks_its_key() {
+    // The signing key, the same under another id, another key under its id, and an unrelated key.
+    let keys = [
+        jwk(1),
+        with(jwk(1), &json!({"kid": "renamed"})),
+        with(jwk(2), &json!({"kid": "1"})),
+        jwk(3),
+    ];
+    let subset = |members: usize| {
+        let chosen = (0..keys.len()).filter(|index| (members >> *index) & 1 == 1);
+        key_set(&Vec::from_iter(chosen.map(|index| keys[index].clone())))
+    };
+    let subsets: usize = 1 << keys.len();
+    let is_kept = |members: usize| members == 0 || members & 0b11 != 0;
+    let rules = rules();
+    let admitted = login(&rules, presenting(&token(Value::Null))).expect("a login");
+    for members in 0..subsets {
+        rules.token_issuers[0].keys.set(subset(members));
+        let refusal = again(&rules, &Accounts::default(), &admitted).err();
+        let expected = (!is_kept(members)).then_some(AuthError::UnknownUser);
+        assert_eq!(refusal, expected, "{members:04b}");
+        // Whichever set came before, the change that ends the session is noticed.
+        for earlier in (0..subsets).filter(|earlier| is_kept(*earlier)) {
+            let is_noticed = subset(members).withdraws_more_than(&subset(earlier));
+            assert!(
+                is_kept(members) || is_noticed,
+                "{earlier:04b} to {members:04b}"
+            );
+        }
+        assert!(!subset(members).withdraws_more_than(&subset(members)));
+    }
+}
+
 /// How long a session lasts whose token has this much time left. `number` makes the token unique.
 fn session_length_s(rules: &Rules, remaining_s: i64, number: u8) -> i64 {
     let token = token(json!({"exp": NOW_S + remaining_s, "jti": number}));
