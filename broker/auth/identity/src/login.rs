@@ -58,6 +58,8 @@ pub struct CalloutGrant {
     pub(crate) service_account: String,
     /// Identifies the configuration under which it was issued.
     pub(crate) inputs_hash: Option<u64>,
+    /// The issuer's token that the client presented, which limits the session as it does without a service.
+    pub(crate) token: Option<Arc<TokenGrant>>,
 }
 
 /// A verified token and the user that it selected, kept to verify the login again without the token.

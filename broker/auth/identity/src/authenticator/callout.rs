@@ -14,7 +14,7 @@ use super::{AccountLookup, Attempt, AuthError, Authenticator, GLOBAL_ACCOUNT, Ru
 use crate::Permissions;
 use crate::jwt::AccountClaims;
 use crate::xkey::XKey;
-use crate::{CalloutGrant, Login};
+use crate::{CalloutGrant, Login, TokenGrant};
 
 /// Where services are asked. Nobody but the server may publish to it in their account.
 pub const SUBJECT: &str = "$SYS.REQ.USER.AUTH";
@@ -170,6 +170,7 @@ impl Authenticator {
             user,
             service_account: delegation.account.clone(),
             inputs_hash: self.callout_inputs_hash,
+            token: delegation.verified.as_ref().and_then(|it| it.token.clone()),
         });
         self.verify_grant(&grant, attempt, accounts)
             .map_err(|error| match error {
@@ -200,6 +201,10 @@ impl Authenticator {
             login.user = name;
         }
         login.callout = Some(grant.clone());
+        if let Some(token) = &grant.token {
+            let token = self.confirm_token_grant(TokenGrant::clone(token))?;
+            login.token = Some(Arc::new(token));
+        }
         if login.account == grant.service_account
             || account.is_some_and(|it| it.body.authorization.is_enabled())
         {

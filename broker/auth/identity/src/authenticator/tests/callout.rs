@@ -449,3 +449,25 @@ fn a_reload_ends_a_grant_only_if_the_callouts_inputs_change() {
         .server_tags
         .push("new".to_owned())));
 }
+
+#[test]
+fn a_session_that_a_service_admits_ends_with_the_token_of_a_trusted_issuer() {
+    use super::tokens;
+
+    let mut world = World::configured();
+    let trusting = tokens::rules();
+    world.rules.users.extend(trusting.users);
+    world.rules.token_issuers = trusting.token_issuers;
+    let token = tokens::token(serde_json::json!({"exp": NOW_S + 10}));
+    world.options = tokens::presenting(&token);
+    let admitted = world.login().expect("a login");
+    assert_eq!(admitted.ends_at_s(), Some(NOW_S + 10));
+
+    let grant = admitted.callout.expect("a grant");
+    let authenticator = Authenticator::new(world.rules.clone());
+    let verify = || authenticator.verify_grant(&grant, &attempt(&world.options), &world.accounts);
+    assert_eq!(verify().expect("a login").ends_at_s(), Some(NOW_S + 10));
+    let other_keys = tokens::key_set(&[tokens::jwk(2)]);
+    world.rules.token_issuers[0].keys.set(other_keys);
+    assert_eq!(verify().err(), Some(AuthError::UnknownUser));
+}

@@ -23,14 +23,14 @@ const RSA_TOKEN: &str = "\
     eRMn2SWP2Iqi4LCikKphiJYL6oUDKbtG5ET1_CMvlb2MshhF50JzzzejxA";
 
 /// Nkeys are Ed25519 keys, so they sign with `EdDSA`.
-fn jwk(number: u8) -> Value {
+pub(super) fn jwk(number: u8) -> Value {
     let public = key(Kind::User, number).public_key();
     let raw = data_encoding::BASE32_NOPAD.decode(public.as_bytes());
     let x = URL_SAFE_NO_PAD.encode(&raw.expect("an nkey")[1..33]);
     json!({"kty": "OKP", "crv": "Ed25519", "x": x, "kid": number.to_string()})
 }
 
-fn key_set(keys: &[Value]) -> KeySet {
+pub(super) fn key_set(keys: &[Value]) -> KeySet {
     KeySet::parse(json!({"keys": keys}).to_string().as_bytes()).expect("a key set")
 }
 
@@ -55,11 +55,11 @@ fn signed(signer: u8, header: &Value, claims: &Value) -> String {
     format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature))
 }
 
-fn token(claims: Value) -> String {
+pub(super) fn token(claims: Value) -> String {
     signed(1, &Value::Null, &claims)
 }
 
-fn presenting(token: &str) -> ConnectOptions {
+pub(super) fn presenting(token: &str) -> ConnectOptions {
     ConnectOptions {
         auth_token: token.to_owned(),
         ..ConnectOptions::default()
@@ -86,7 +86,7 @@ fn selector(issuer: &str, claim: &str, value: &str) -> Selector {
     }
 }
 
-fn rules() -> Rules {
+pub(super) fn rules() -> Rules {
     Rules {
         token_issuers: vec![issuer("corp", "weir")],
         users: vec![user("web", Secret::Token(selector("corp", "sub", "web")))],
