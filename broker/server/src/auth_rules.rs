@@ -257,6 +257,7 @@ pub fn permissions(configured: &options::Permissions) -> Permissions {
         publish: subjects(&configured.publish),
         subscribe: subjects(&configured.subscribe),
         allow_responses: responses,
+        has_private_inboxes: false,
     })
 }
 

@@ -120,6 +120,47 @@ async fn a_bearer_jwt_is_the_password_until_it_is_revoked() {
 }
 
 #[tokio::test]
+async fn a_filter_must_name_a_private_inbox() {
+    let operator = KeyPair::new_operator();
+    let system = KeyPair::new_account();
+    let tenant = KeyPair::new_account();
+    let limits = json!({"subs": -1, "data": -1, "payload": -1, "conn": -1, "wildcards": true,
+        "mem_storage": -1, "disk_storage": -1, "streams": -1, "consumer": -1});
+    let claims = json!({"type": "account", "limits": limits, "private_inboxes": true});
+    let config = format!(
+        "accounts {{}}\noperator: {:?}\nsystem_account: {system_key}\nresolver: MEMORY\n\
+         resolver_preload {{ {system_key}: {:?}, {}: {:?} }}\n",
+        jwt(&operator, &operator, json!({"type": "operator"})),
+        jwt(&operator, &system, json!({"type": "account"})),
+        tenant.public_key(),
+        jwt(&operator, &tenant, claims),
+        system_key = system.public_key(),
+    );
+    let site = Site::start(&config).await;
+    let connect = |client_id: &str| {
+        let claims = json!({"type": "user", "subs": -1, "data": -1, "payload": -1,
+            "bearer_token": true, "sub": {"deny": ["secret"]}});
+        let token = jwt(&tenant, &KeyPair::new_user(), claims);
+        Connect::new(V5, client_id).login("anybody", &token)
+    };
+    let mut responder = connect("responder").open(site.port).await.0;
+    let mut device = connect("device").open(site.port).await.0;
+    for filter in ["_INBOX/#", "_INBOX/+/+", "$share/g/_INBOX/#"] {
+        assert_eq!(device.subscribe(filter, 1).await, NOT_AUTHORIZED);
+    }
+    for filter in ["#", "_INBOX/own/+"] {
+        assert_eq!(device.subscribe(filter, 1).await, 1);
+    }
+    // QoS 0 is delivered directly, and QoS 1 by the session store.
+    for qos in 0..2 {
+        for topic in ["_INBOX/other/1", "_INBOX/own/1"] {
+            responder.publish(Message::new(topic, "reply", qos)).await;
+        }
+        assert_eq!(device.receive().await.topic, "_INBOX/own/1");
+    }
+}
+
+#[tokio::test]
 async fn permissions_apply_to_retained_queued_and_live_messages() {
     let site = Site::start(&account(NO_SECRETS, "")).await;
     let mut admin = site.device("admin").await;

@@ -1,6 +1,7 @@
 //! Who may connect, as whom, and what that identity may do.
 //!
 //! - [`Permissions`]: what a connection may publish, subscribe to and receive.
+//! - [`inboxes`]: the subjects of replies, which a restricted user may have to name exactly.
 //! - [`Login`]: the outcome of authentication, everything a connection needs to know about itself.
 //! - [`Authenticator`]: turns credentials into a login, by configured users or by signed tokens.
 //! - [`jwt`]: claims of operators, accounts and users; decoding, verifying and signing them.
@@ -15,6 +16,7 @@ pub mod authenticator;
 pub mod comparisons;
 pub mod creds;
 mod distinguished;
+pub mod inboxes;
 pub mod jwt;
 mod login;
 mod network;

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use subject::Sublist;
 
+use crate::inboxes;
+
 /// Subjects that are allowed and denied. A deny beats an allow.
 ///
 /// Entries for subscriptions may have the form `subject queue`: they then speak of that queue group
@@ -57,6 +59,23 @@ pub struct PermissionRules {
     pub subscribe: SubjectRules,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allow_responses: Option<ResponseRules>,
+    /// A subscription receives from an inbox only if it names the inbox's random token, see [`inboxes`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_private_inboxes: bool,
+}
+
+impl PermissionRules {
+    /// The same rules with private inboxes, unless they allow every subscription.
+    pub fn with_private_inboxes(mut self) -> PermissionRules {
+        self.has_private_inboxes = self.restricts_subscriptions();
+        self
+    }
+
+    fn restricts_subscriptions(&self) -> bool {
+        let allow = self.subscribe.allow.as_ref();
+        let allows_all = allow.is_none_or(|allow| allow.iter().any(|entry| entry == ">"));
+        !allows_all || !self.subscribe.deny.is_empty()
+    }
 }
 
 /// Compiled permissions. Cheap to clone; the default allows everything.
@@ -77,6 +96,8 @@ struct Compiled {
     /// The plain part of `subscribe_deny`, asked for each delivery.
     deliver_deny: Sublist<()>,
     deliver_deny_queue: Vec<Entry>,
+    /// The same permissions with every inbox denied. Present if inboxes are private, and any of them is allowed.
+    without_inboxes: Option<Permissions>,
 }
 
 /// One entry of the rules for subscriptions.
@@ -124,7 +145,7 @@ impl Permissions {
             Permissions::compile(PermissionRules {
                 publish: nothing.clone(),
                 subscribe: nothing,
-                allow_responses: None,
+                ..PermissionRules::default()
             })
         })
     }
@@ -138,7 +159,19 @@ impl Permissions {
         let deliver_deny = index(plain_deny);
         let subscribe_allow = rules.subscribe.allow.as_deref().map(entries);
         let deliver_allow = subscribe_allow.as_ref().map(index);
+        let guards_inboxes =
+            rules.has_private_inboxes && subscribe_allow.as_deref().is_none_or(reach_inboxes);
+        let without_inboxes = guards_inboxes.then(|| {
+            let mut rules = rules.clone();
+            rules.has_private_inboxes = false;
+            rules
+                .subscribe
+                .deny
+                .extend(inboxes::all().map(str::to_owned));
+            Permissions::compile(rules)
+        });
         let compiled = Compiled {
+            without_inboxes,
             publish_allow: rules.publish.allow.as_deref().map(subjects),
             publish_deny: subjects(&rules.publish.deny),
             subscribe_allow,
@@ -196,7 +229,32 @@ impl Permissions {
             None => true,
             Some(allow) => allows(allow, subject, queue),
         };
-        allowed && !denies(&compiled.subscribe_deny, subject, queue)
+        allowed
+            && !denies(&compiled.subscribe_deny, subject, queue)
+            && !self.is_inbox_wildcard(subject)
+    }
+
+    /// Whether this subject or filter matches only inboxes, and those are private.
+    #[inline]
+    pub fn is_private_inbox(&self, subject: &[u8]) -> bool {
+        self.without_inboxes().is_some() && inboxes::contain(subject)
+    }
+
+    /// Whether a subscription matches only private inboxes whose tokens it does not name, so that it is refused.
+    #[inline]
+    pub fn is_inbox_wildcard(&self, subject: &[u8]) -> bool {
+        self.is_private_inbox(subject) && inboxes::are_spanned_by(subject)
+    }
+
+    /// The permissions to check deliveries against, if a subscription such as `>` also matches private inboxes.
+    pub fn inbox_filter(&self, subject: &[u8]) -> Option<Permissions> {
+        let filter = self.without_inboxes()?;
+        inboxes::are_spanned_by(subject).then(|| filter.clone())
+    }
+
+    #[inline]
+    fn without_inboxes(&self) -> Option<&Permissions> {
+        self.compiled.as_deref()?.without_inboxes.as_ref()
     }
 
     /// Whether an allow entry for subscriptions is exactly this subject, rather than a wildcard that matches it.
@@ -222,9 +280,10 @@ impl Permissions {
             })
     }
 
-    /// These permissions, if deliveries of this subscription must be checked against them.
+    /// The permissions that deliveries of this subscription must be checked against, if any.
     pub fn delivery_filter(&self, subject: &[u8], queue: Option<&[u8]>) -> Option<Permissions> {
-        self.filters_delivery(subject, queue).then(|| self.clone())
+        self.inbox_filter(subject)
+            .or_else(|| self.filters_delivery(subject, queue).then(|| self.clone()))
     }
 
     /// Whether a message on this literal subject may be delivered to the connection.
@@ -293,6 +352,12 @@ fn denies(entries: &[Entry], subject: &[u8], queue: Option<&[u8]>) -> bool {
         .any(|entry| entry.queue.is_none() || queue.is_some_and(|queue| entry.names(queue)))
 }
 
+fn reach_inboxes(entries: &[Entry]) -> bool {
+    entries.iter().any(|entry| {
+        inboxes::all().any(|inboxes| subject::overlaps(&entry.subject, inboxes.as_bytes()))
+    })
+}
+
 fn subjects(list: &[String]) -> Sublist<()> {
     let mut compiled = Sublist::new();
     for subject in list.iter().filter(|subject| is_subject(subject)) {
@@ -327,5 +392,7 @@ fn is_subject(text: &str) -> bool {
     subject::is_valid_subscribe(text.as_bytes())
 }
 
+#[cfg(test)]
+mod inbox_tests;
 #[cfg(test)]
 mod tests;

@@ -61,7 +61,10 @@ impl Filter {
         if reserved::is_link_control(subject) {
             return true;
         }
-        if self.is_blocked(subject) || covers(&self.inbound_only, subject) {
+        if self.is_blocked(subject)
+            || covers(&self.inbound_only, subject)
+            || self.permissions.is_inbox_wildcard(subject)
+        {
             return false;
         }
         if self.permissions.can_subscribe(subject, queue) {
@@ -102,6 +105,7 @@ mod tests {
                 publish: rules("up.>", "up.secret.>"),
                 subscribe: rules("down.>", "down.secret"),
                 allow_responses: None,
+                has_private_inboxes: false,
             }),
             blocked: vec!["$JS.API.>"],
             inbound_only: Vec::new(),

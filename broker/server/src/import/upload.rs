@@ -130,7 +130,7 @@ impl Handler for Responses {
 
 impl Requester {
     fn new(bus: Arc<dyn Bus>, account: &str) -> Requester {
-        let inbox = format!("_INBOX.import.{:016x}", rand::random::<u64>());
+        let inbox = format!("_INBOX.{:032x}", rand::random::<u128>());
         let (sender, responses) = mpsc::channel(WINDOW_CHUNKS);
         Requester {
             _listening: Listening::open(

@@ -97,6 +97,7 @@ mod tests {
                 max_msgs: 3,
                 expires_ns: 5,
             }),
+            has_private_inboxes: false,
         };
         let actual = serde_json::to_value(permissions(&rules)).unwrap();
         let expected = serde_json::json!({

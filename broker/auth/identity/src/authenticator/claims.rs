@@ -162,7 +162,13 @@ fn candidate<'a>(
             .as_user_limits()
             .permission_rules()
     };
-    let rules = limits.permission_rules().or_else(defaults);
+    let mut rules = limits
+        .permission_rules()
+        .or_else(defaults)
+        .unwrap_or_default();
+    if origin != Origin::Callout && account.is_some_and(|account| account.body.private_inboxes) {
+        rules = rules.with_private_inboxes();
+    }
     let granted = account.map(|account| &account.body.limits);
     let of_account = granted.map_or_else(Limits::default, |it| limits_of(it.payload, it.subs));
     let proof = match (origin, limits.bearer_token) {
@@ -185,7 +191,7 @@ fn candidate<'a>(
         is_public && is_client && granted.management_user == user.subject
     });
     let login = Login {
-        permissions: Permissions::try_new(rules.unwrap_or_default())?,
+        permissions: Permissions::try_new(rules)?,
         limits: match managed {
             // A restore's request and chunks must fit. The account's rates apply, but apart from its other clients.
             Some(granted) => Limits {

@@ -38,6 +38,9 @@ pub struct Account {
     pub info_url: String,
     /// Users that log in with their seed as a password, or with an issuer's token, by public key. nats-server ignores them.
     pub password_users: BTreeMap<String, PasswordUser>,
+    /// Users with restricted subscriptions get [`crate::PermissionRules::has_private_inboxes`], unless a callout service
+    /// issued them. An extension, which nats-server ignores.
+    pub private_inboxes: bool,
 }
 
 /// What a user's JWT would say, for a user that presents none.

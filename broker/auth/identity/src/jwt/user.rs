@@ -112,6 +112,7 @@ impl UserLimits {
                 max_msgs: responses.max,
                 expires_ns: responses.ttl,
             }),
+            has_private_inboxes: false,
         };
         (rules != PermissionRules::default()).then_some(rules)
     }

@@ -26,6 +26,9 @@ pub(super) fn to_stores(message: &Message<'_>, topic: &[u8], matches: &Matches<S
             delivered |= queue::to_one(message, &group, &mut hops, NoTrace);
         }
     }
-    hops.retain(|hop| hop.link.filter.allows_outbound(topic, None));
+    hops.retain(|hop| {
+        let filter = &hop.link.filter;
+        filter.allows_outbound(topic, None) && !filter.permissions.is_private_inbox(topic)
+    });
     hops::send(message, &mut hops, NoTrace) || delivered
 }

@@ -92,7 +92,7 @@ impl RemoteSubscriptions {
             weight,
             gossip: true,
         });
-        let is_served = permit(&sub, &self.permissions);
+        let is_served = permit(&sub, &self.link, &self.permissions);
         match known {
             Some(known) if is_served => account.replace(&known.sub, &sub),
             None if is_served => account.insert(&sub),
@@ -134,7 +134,7 @@ impl RemoteSubscriptions {
 
     pub fn set_permissions(&mut self, permissions: Permissions) {
         for entry in self.entries.values_mut() {
-            let is_served = permit(&entry.sub, &permissions);
+            let is_served = permit(&entry.sub, &self.link, &permissions);
             match (entry.is_served, is_served) {
                 (false, true) => entry.account.insert(&entry.sub),
                 (true, false) => drop(entry.account.remove(&entry.sub)),
@@ -169,10 +169,11 @@ impl Entry {
 }
 
 /// Limits a subscription to the permitted subjects. Returns whether it is permitted at all.
-fn permit(sub: &Sub, permissions: &Permissions) -> bool {
+fn permit(sub: &Sub, link: &Link, permissions: &Permissions) -> bool {
     let (subject, queue) = (sub.subject(), sub.queue());
-    let is_filtered = permissions.filters_delivery(subject, queue);
-    sub.set_deny(is_filtered.then(|| permissions.clone()));
+    // Only a leafnode has private inboxes, and only a route has `permissions`.
+    let of_inboxes = link.filter.permissions.inbox_filter(subject);
+    sub.set_deny(of_inboxes.or_else(|| permissions.delivery_filter(subject, queue)));
     permissions.can_subscribe(subject, queue)
 }
 

@@ -1,7 +1,7 @@
 //! Devices behind a leafnode link publish and receive inside the frames of a session store, where the link's filter does not
 //! see the subjects. So each end of each such link writes its filter into the frames that cross, and the store applies them.
 
-use identity::SubjectRules;
+use identity::{SubjectRules, inboxes};
 use wire::{
     mqtt::{self, LinkRule},
     route,
@@ -24,13 +24,20 @@ pub(crate) fn restrict_inbound(
     link: &Link,
     request: &route::Message<'_>,
 ) -> Option<(usize, Vec<u8>)> {
-    let rules = link.filter.permissions.rules().cloned().unwrap_or_default();
+    let mut rules = link.filter.permissions.rules().cloned().unwrap_or_default();
     let blocked = link.filter.blocked.iter().flat_map(|subject| {
         [
             (LinkRule::DenyPublish, *subject),
             (LinkRule::DenyReceive, *subject),
         ]
     });
+    // The store applies these rules to a message's subject, so it cannot check that a filter names the inbox.
+    if rules.has_private_inboxes {
+        rules
+            .subscribe
+            .deny
+            .extend(inboxes::all().map(str::to_owned));
+    }
     let all = of_devices(&rules.publish, &rules.subscribe).chain(blocked);
     Some(with_block(
         mqtt::restricted(request.headers(), all),

@@ -166,6 +166,7 @@ impl LeafSession {
                     false,
                 ),
                 allow_responses: None,
+                has_private_inboxes: false,
             },
         };
         self.connection.set_deadline_ms(u64::MAX);

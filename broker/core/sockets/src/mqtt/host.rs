@@ -248,6 +248,13 @@ impl Host for BrokerHost {
         if permissions.rules().is_none() {
             return true;
         }
+        if permissions.is_private_inbox(subject) {
+            let names_it =
+                |sub: &Sub| subject::matches(sub.subject(), subject) && !sub.denies(subject);
+            if !self.connection.subs.lock().iter().any(names_it) {
+                return false;
+            }
+        }
         // The store does not say which subscription matched, so a deny for any matching queue group counts.
         let is_denied_to = |sub: &Sub| {
             sub.queue().is_some() && subject::matches(sub.subject(), subject) && sub.denies(subject)

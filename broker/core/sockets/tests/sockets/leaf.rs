@@ -19,7 +19,7 @@ async fn raw_leaf(settings: &RemoteSettings, connect: &str) -> Client<TcpStream>
     leaf
 }
 
-async fn bound_leaf(settings: &RemoteSettings, connect: &str) -> Client<TcpStream> {
+pub async fn bound_leaf(settings: &RemoteSettings, connect: &str) -> Client<TcpStream> {
     let mut leaf = raw_leaf(settings, connect).await;
     assert_eq!(leaf.info().await["connect_info"], true);
     assert!(leaf.line().await.starts_with("LS+ $LDS."));
@@ -317,6 +317,7 @@ async fn a_leafnode_reaches_only_what_its_user_may() {
         publish: only("up.>"),
         subscribe: only("down.>"),
         allow_responses: None,
+        has_private_inboxes: false,
     };
     let hub = Server::with(
         options("HUB"),

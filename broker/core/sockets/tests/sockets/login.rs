@@ -17,6 +17,7 @@ fn rules(publish: SubjectRules, subscribe: SubjectRules) -> PermissionRules {
         publish,
         subscribe,
         allow_responses: None,
+        has_private_inboxes: false,
     }
 }
 

@@ -10,6 +10,7 @@ mod gateway;
 mod handlers;
 mod healing;
 mod hostile;
+mod inboxes;
 mod leaf;
 mod links;
 mod login;

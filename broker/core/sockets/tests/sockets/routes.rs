@@ -371,6 +371,7 @@ async fn permissions_keep_subjects_from_crossing() {
                 deny: texts(subscribe_deny),
             },
             allow_responses: None,
+            has_private_inboxes: false,
         })
     };
     let guarded = |permissions| sockets::ClusterOptions {

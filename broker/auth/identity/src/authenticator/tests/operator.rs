@@ -319,6 +319,7 @@ fn scoped_keys_decide_for_their_users() {
             deny: Vec::new(),
         },
         allow_responses: None,
+        has_private_inboxes: false,
     };
     assert_eq!(rules, expected);
     let mut greedy = user;
@@ -378,6 +379,23 @@ fn default_permissions_are_for_users_without_their_own() {
     user.body.limits.publish.allow = vec!["own".to_owned()];
     let permissions = world.login(&user).expect("a login").permissions;
     assert!(!permissions.can_publish(b"default") && permissions.can_publish(b"own"));
+}
+
+#[test]
+fn the_account_makes_inboxes_private_for_tokens_that_are_already_issued() {
+    let mut world = World::new();
+    world.account.body.default_permissions.subscribe.allow = vec!["_INBOX.>".to_owned()];
+    let with_defaults = world.user();
+    let mut with_own = world.user();
+    with_own.body.limits.subscribe.allow = vec!["_INBOX.>".to_owned()];
+    for is_private in [false, true] {
+        world.account.body.private_inboxes = is_private;
+        for user in [&with_defaults, &with_own] {
+            let permissions = world.login(user).expect("a login").permissions;
+            assert!(permissions.can_subscribe(b"_INBOX.own.*", None));
+            assert_eq!(permissions.can_subscribe(b"_INBOX.>", None), !is_private);
+        }
+    }
 }
 
 #[test]
