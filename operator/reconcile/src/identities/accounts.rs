@@ -131,11 +131,7 @@ async fn apply(
     claims.body = desired.claims.clone();
     registry.name_resource(&mut claims, id);
     let served = earlier.served.as_ref();
-    claims.body.limits.management_user = match served {
-        // The spec has no such field, so a different value on the server is not drift.
-        Some(served) if !may_change => served.body.limits.management_user.clone(),
-        _ => own_user(key).public_key(),
-    };
+    add_extensions(&mut claims, key, served.filter(|_| !may_change));
     let (refusal, unexported) = add_imports(registry, id, &mut claims, imports, served).await?;
     let available = quota_left(registry, quota.as_ref(), id, &public_key).await?;
     let limits = &mut claims.body.limits;
@@ -202,6 +198,16 @@ async fn apply(
             ..AccountStatus::default()
         },
     })
+}
+
+/// Sets the claims that every Account has. `fixed` are those on the servers, if the operator may not change them.
+fn add_extensions(claims: &mut AccountClaims, key: &KeyPair, fixed: Option<&AccountClaims>) {
+    // The spec has no such fields, so different values on the servers are not drift.
+    claims.body.limits.management_user = match fixed {
+        Some(fixed) => fixed.body.limits.management_user.clone(),
+        None => own_user(key).public_key(),
+    };
+    claims.body.private_inboxes = fixed.is_none_or(|fixed| fixed.body.private_inboxes);
 }
 
 /// Adds the imports that their exporters allow. Returns the first refusal, and the first import that nothing exports.
