@@ -5,7 +5,7 @@ mod nats;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::Credentials;
+use client::{Credentials, Login};
 use futures::future::BoxFuture;
 use identity::Creds;
 use identity::jwt::UserLimits;
@@ -91,6 +91,14 @@ pub(crate) fn own_limits() -> UserLimits {
     limits.publish.allow = vec![">".to_owned()];
     limits.subscribe.allow = vec![">".to_owned()];
     limits
+}
+
+/// The inbox prefix for a login with an account's key, which may subscribe to anything. A grant of `_INBOX.>` does not cover it.
+/// Replies from another domain or account keep the default prefix, which may be all that a leafnode is allowed to send.
+pub fn own_inbox_prefix(login: &Login) -> Option<String> {
+    let is_local = login.domain.is_none() && login.api_prefix.is_none();
+    let private = is_local.then(|| identity::inboxes::TOOLS_PREFIX.to_owned());
+    login.inbox_prefix.clone().or(private)
 }
 
 /// A broker cluster to make requests to.

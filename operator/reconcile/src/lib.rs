@@ -49,7 +49,7 @@ mod unmanaged;
 mod validate;
 
 pub use bootstrap::{Bootstrap, Roots, RootsError, backup_creds, system_creds};
-pub use broker::{Broker, Caller, RequestError, Servers, Tls, call};
+pub use broker::{Broker, Caller, RequestError, Servers, Tls, call, own_inbox_prefix};
 pub use dereference::{inherit, stream_id};
 pub use environment::Environment;
 pub use evaluate::{Obstacle, blocked_outcome};

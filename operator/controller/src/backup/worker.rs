@@ -68,12 +68,13 @@ async fn start(report: &mut Report) -> Result<()> {
 }
 
 async fn work(plan: Plan, repository: &Repository, report: &mut Report) -> Result<()> {
-    let login = Login {
+    let mut login = Login {
         urls: vec![plan.server],
         ca: file(plan::CA_FILE),
         identity: file(plan::CERTIFICATE_FILE).zip(file(plan::KEY_FILE)),
         ..Login::default()
     };
+    login.inbox_prefix = reconcile::own_inbox_prefix(&login);
     let (mut accounts, mut refused) = (Vec::new(), Vec::new());
     for (name, creds) in &plan.accounts {
         match Account::with_creds(name, &login, creds).await {

@@ -18,7 +18,7 @@ use identity::Creds;
 use identity::jwt::{self, UserClaims, pieces};
 use identity::nkey::KeyPair;
 
-use super::{Broker, CLAIMS_UPDATE, Caller, RequestError, own_user};
+use super::{Broker, CLAIMS_UPDATE, Caller, RequestError, own_inbox_prefix, own_user};
 use crate::environment::Environment;
 use pool::{Failure, Pool};
 
@@ -208,10 +208,14 @@ impl Servers {
             user: own_user(account),
             environment: self.environment.clone(),
         });
-        ConnectOptions::with_auth_callback(move |nonce| {
+        let options = ConnectOptions::with_auth_callback(move |nonce| {
             let signer = Arc::clone(&signer);
             async move { signer.sign(&nonce).map_err(async_nats::AuthError::new) }
-        })
+        });
+        match own_inbox_prefix(&self.login) {
+            Some(prefix) => options.custom_inbox_prefix(prefix),
+            None => options,
+        }
     }
 }
 

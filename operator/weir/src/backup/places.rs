@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use backups::{Account, Repository};
 use clap::Args;
 use client::{Credentials, Flags};
-use reconcile::{Environment, backup_creds};
+use reconcile::{Environment, backup_creds, own_inbox_prefix};
 
 use super::key_files;
 
@@ -101,11 +101,15 @@ impl Servers {
 
     /// The accounts that were asked for by name; `None` for all those of a key directory.
     pub fn selection(&self) -> Result<Option<BTreeSet<String>>> {
-        let is_all = self.login.values("creds").is_empty()
-            && self.keys.is_some()
-            && !self.login.has_credentials();
         let names = self.credentials()?.into_iter().map(|(name, _)| name);
-        Ok((!is_all).then(|| names.collect()))
+        Ok((!self.uses_keys()).then(|| names.collect()))
+    }
+
+    /// Whether the logins are made from the account keys in a directory.
+    fn uses_keys(&self) -> bool {
+        self.login.values("creds").is_empty()
+            && self.keys.is_some()
+            && !self.login.has_credentials()
     }
 
     /// Each account's name, and its connection or why there is none.
@@ -116,7 +120,10 @@ impl Servers {
                 accounts.iter().all(|(other, _)| *other != name),
                 "account {name} is given twice; use --creds ACCOUNT=FILE"
             );
-            let login = self.login.resolve_as(creds)?;
+            let mut login = self.login.resolve_as(creds)?;
+            if self.uses_keys() {
+                login.inbox_prefix = own_inbox_prefix(&login);
+            }
             let options = async_nats::ConnectOptions::new();
             let account = Account::connect(&name, &login, options).await;
             accounts.push((name, account));
