@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use diagnostics::{Event, EventKind, Expiry, Load, Report, Subscriber, Usage};
+use diagnostics::{Event, EventKind, Expiry, Load, Report, SharedInboxes, Subscriber, Usage};
 
 use crate::brokers::{FULL, describe};
 use crate::finding::ACCOUNT;
@@ -33,6 +33,7 @@ pub fn examine(observation: &Observation) -> Vec<Finding> {
                 .iter()
                 .filter_map(|it| subscriber(sample, it)),
         );
+        found.extend(report.shared_inboxes.iter().map(shared_inboxes));
         let unattended = report.expiries.iter().filter(|it| {
             !observation.renews_credentials || it.account.is_empty() || it.left <= 0.0
         });
@@ -58,6 +59,18 @@ fn part(usage: &Usage) -> f64 {
 
 fn about(account: &str, check: Check, title: &str, evidence: String) -> Finding {
     Finding::new(check, ACCOUNT.to_owned(), title, evidence).in_account(account)
+}
+
+/// A note, because the permissions do what their author wrote.
+fn shared_inboxes(shared: &SharedInboxes) -> Finding {
+    Finding::new(
+        Check::SharedInboxes,
+        format!("user {}", shared.user),
+        "can read other users' replies",
+        "its subscriptions are restricted, but cover every inbox of the account",
+    )
+    .in_account(&shared.account)
+    .note_if(true)
 }
 
 /// The reason under which a quota refuses work.

@@ -96,6 +96,7 @@ checks! {
     QuotaNearlyFull Warning "weirquotanearlyfull" "Raise the account's limit. Otherwise free what it no longer needs.";
     ExpiresSoon Warning "weircertificateexpiry" "Renew it.";
     TlsAwaitsApproval Warning "safeguards" "Prepare the clients for TLS, then annotate the Cluster with weir.dev/approve=enable-tls. To keep a listener as it is, set plaintext: true on it.";
+    SharedInboxes Warning "safeguards" "Give each restricted user an inbox prefix of its own, and allow only that instead of _INBOX.>.";
     NoBackup Warning "safeguards" "Add a ScheduledBackup with clusterRef, unless you back it up in another way.";
     NoAlerts Warning "safeguards" "Set the Helm value monitoring.prometheusRule.enabled, or load the chart's alerts.yaml into your monitoring.";
     ZoneRisk Warning "safeguards" "Run the brokers in three zones, on nodes with the label topology.kubernetes.io/zone.";

@@ -54,6 +54,22 @@ fn a_missing_broker_is_reported_without_its_effects_unless_it_is_restarting() {
 }
 
 #[test]
+fn a_user_that_shares_inboxes_is_noted_once() {
+    let report = json!({"shared_inboxes": [{"account": "A", "user": "web"}]});
+    let mut observation = Observation::default();
+    for server in ["a", "b"] {
+        observe(&mut observation, server, &report, &report);
+    }
+    let diagnosis = diagnose(&observation);
+    let notes = diagnosis
+        .notes
+        .iter()
+        .map(|it| (it.check, it.object.as_str()));
+    assert_eq!(Vec::from_iter(notes), [(Check::SharedInboxes, "user web")]);
+    assert_eq!(checks(&diagnosis), []);
+}
+
+#[test]
 fn no_remedy_starts_with_a_deletion() {
     for check in Check::ALL {
         let first = check.remedy().split(". ").next().unwrap().to_lowercase();

@@ -234,6 +234,18 @@ impl Permissions {
             && !self.is_inbox_wildcard(subject)
     }
 
+    /// Whether subscriptions are restricted, but may receive the replies to any client of the account.
+    pub fn shares_inboxes(&self) -> bool {
+        // No rule names this token, so only a wildcard in its place allows it.
+        const ARBITRARY: [&str; 2] = ["_INBOX.8Kq3vXo1TzLw", "_INBOX.8Kq3vXo1TzLw.1"];
+        let is_shared =
+            |rules: &PermissionRules| rules.restricts_subscriptions() && !rules.has_private_inboxes;
+        self.rules().is_some_and(is_shared)
+            && ARBITRARY
+                .iter()
+                .any(|inbox| self.can_deliver(inbox.as_bytes(), None))
+    }
+
     /// Whether this subject or filter matches only inboxes, and those are private.
     #[inline]
     pub fn is_private_inbox(&self, subject: &[u8]) -> bool {

@@ -59,6 +59,7 @@ pub struct Report {
     /// Of the accounts with the most traffic or waiting.
     pub loads: Vec<Load>,
     pub slow_subscribers: Vec<Subscriber>,
+    pub shared_inboxes: Vec<SharedInboxes>,
     /// The unhealthy replicas on this server, and the streams that have none on a server that is online.
     pub replicas: Vec<Replica>,
     /// The streams that it leads and that are full, or have a replica or an origin that is not current.
@@ -191,6 +192,14 @@ pub struct Load {
     /// The time that its connections have waited for full queues, and for rate limits.
     pub paused: f64,
     pub throttled: f64,
+}
+
+/// A connected user whose subscriptions are restricted, but who may read the replies to other users.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SharedInboxes {
+    pub account: String,
+    pub user: String,
 }
 
 /// A client that is far behind, or was disconnected for that.

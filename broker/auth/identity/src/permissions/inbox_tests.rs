@@ -140,3 +140,16 @@ fn unrestricted_and_configured_permissions_keep_their_meaning() {
     }
     assert!(private(&[], &[]).rules().is_none());
 }
+
+#[test]
+fn only_a_restricted_user_with_a_wildcard_on_all_inboxes_shares_them() {
+    let shares =
+        |allow: &[&str], deny: &[&str]| Permissions::new(rules(allow, deny)).shares_inboxes();
+    assert!(shares(&["_INBOX.>"], &[]));
+    assert!(shares(&["_INBOX.*.*"], &[]));
+    assert!(shares(&[], &["secret"]));
+    assert!(!shares(&[">"], &[]));
+    assert!(!shares(&["_INBOX_web.>"], &[]));
+    assert!(!shares(&[], &["_INBOX.>"]));
+    assert!(!private(&["_INBOX.>"], &[]).shares_inboxes());
+}

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use budget::Share;
-use diagnostics::{EVENT_SECONDS_MAX, Event, EventKind, Expiry, Load, Report, Subscriber, Usage};
+use diagnostics::{
+    EVENT_SECONDS_MAX, Event, EventKind, Expiry, Load, Report, SharedInboxes, Subscriber, Usage,
+};
 use serde_json::Value;
 use sockets::ConnectionSnapshot;
 use wire::CloseReason;
@@ -49,6 +51,9 @@ pub(super) fn fill(sources: &Sources, only: Option<&str>, report: &mut Report) {
     let clients = connz::of_account(&sources.hub, only);
     report.slow_subscribers = slow_subscribers(sources, &clients);
     limit(&mut report.slow_subscribers, &mut report.omitted);
+    report.shared_inboxes = shared_inboxes(&clients);
+    // The rest does not count as omitted, which would make every diagnosis of such a broker incomplete.
+    report.shared_inboxes.truncate(LISTED_MAX);
     report.expiries = expiries(sources, &clients, &shares);
     limit(&mut report.expiries, &mut report.omitted);
 }
@@ -59,6 +64,7 @@ pub(super) fn add_names(sources: &Sources, report: &mut Report) {
         .chain(report.events.iter().map(|it| &it.account))
         .chain(report.loads.iter().map(|it| &it.account))
         .chain(report.slow_subscribers.iter().map(|it| &it.account))
+        .chain(report.shared_inboxes.iter().map(|it| &it.account))
         .chain(report.replicas.iter().map(|it| &it.account))
         .chain(report.streams.iter().map(|it| &it.account))
         .chain(report.archive_losses.iter().map(|it| &it.account))
@@ -163,6 +169,21 @@ fn slow_subscribers(sources: &Sources, clients: &[ConnectionSnapshot]) -> Vec<Su
             .total_cmp(&b.closed_age.unwrap_or(0.0))
     });
     slow
+}
+
+fn shared_inboxes(clients: &[ConnectionSnapshot]) -> Vec<SharedInboxes> {
+    let users = clients.iter().filter_map(|client| {
+        let login = client.login.as_deref().filter(|_| client.stop.is_none())?;
+        let name = match login.name_tag.is_empty() {
+            true => &login.user,
+            false => &login.name_tag,
+        };
+        login.permissions.shares_inboxes().then(|| SharedInboxes {
+            account: client.account.clone(),
+            user: format!("{name:.100}"),
+        })
+    });
+    Vec::from_iter(BTreeSet::from_iter(users))
 }
 
 /// The JWTs of accounts and of connected users that expire soon, the earliest first.
