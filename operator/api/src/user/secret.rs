@@ -54,8 +54,8 @@ pub struct ExtraKey {
     #[schemars(length(min = 1, max = 253), regex(pattern = r"^[-._a-zA-Z0-9]+$"))]
     pub key: String,
     /// Entry to copy: `user.creds` (with `authMethod: JWT` or `Password`), `user.jwt` (with any other), `username` or
-    /// `password` (with `Password`), `url`, `ca.crt`, `mqtt-url` or `mqtt-ca.crt`. An entry that the Secret lacks is not
-    /// copied.
+    /// `password` (with `Password`), `url`, `ca.crt`, `mqtt-url`, `mqtt-ca.crt` or `inbox-prefix`. An entry that the Secret
+    /// lacks is not copied.
     pub from: SecretEntry,
 }
 
@@ -86,4 +86,7 @@ pub enum SecretEntry {
     /// Who signs the MQTT listener's certificate.
     #[serde(rename = "mqtt-ca.crt")]
     MqttAuthorities,
+    /// The User's private inbox prefix, if its permissions grant one.
+    #[serde(rename = "inbox-prefix")]
+    InboxPrefix,
 }

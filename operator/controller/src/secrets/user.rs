@@ -30,6 +30,7 @@ const URL_KEY: &str = "url";
 const CA_KEY: &str = "ca.crt";
 const USERNAME_KEY: &str = "username";
 const PASSWORD_KEY: &str = "password";
+const INBOX_PREFIX_KEY: &str = "inbox-prefix";
 const MQTT_URL_KEY: &str = "mqtt-url";
 const MQTT_CA_KEY: &str = "mqtt-ca.crt";
 pub const LEAFNODE_CA_KEY: &str = "leafnode-ca.crt";
@@ -69,6 +70,7 @@ struct Plan {
     template: SecretTemplate,
     method: AuthMethod,
     is_leafnode: bool,
+    inbox_prefix: Option<String>,
     connection_details: ConnectionDetails,
     owner: OwnerReference,
 }
@@ -236,6 +238,7 @@ fn holds_keys(secret: &core::Secret) -> bool {
         CA_KEY,
         USERNAME_KEY,
         PASSWORD_KEY,
+        INBOX_PREFIX_KEY,
         MQTT_URL_KEY,
         MQTT_CA_KEY,
         LEAFNODE_CA_KEY,
@@ -258,6 +261,7 @@ impl Plan {
             template,
             method: user.spec.auth_method,
             is_leafnode: connection_types.any(|it| *it == ConnectionType::Leafnode),
+            inbox_prefix: reconcile::private_inbox_prefix(&user.spec).map(str::to_owned),
             connection_details: connection_details.clone(),
             owner: OwnerReference {
                 // After a rollback, 0.4.0 would stop a Bridge whose Secret names another version.
@@ -317,6 +321,9 @@ impl Plan {
             data.insert(USERNAME_KEY.to_owned(), bytes(&username));
             data.insert(PASSWORD_KEY.to_owned(), bytes(password.expose()));
         }
+        if let Some(prefix) = &self.inbox_prefix {
+            data.insert(INBOX_PREFIX_KEY.to_owned(), bytes(prefix));
+        }
         // MQTT clients cannot sign a nonce, as the other methods require.
         if !matches!(self.method, AuthMethod::Jwt | AuthMethod::NKey) {
             let ConnectionDetails {
@@ -361,6 +368,7 @@ fn key_of(entry: SecretEntry) -> &'static str {
         SecretEntry::Authorities => CA_KEY,
         SecretEntry::Username => USERNAME_KEY,
         SecretEntry::Password => PASSWORD_KEY,
+        SecretEntry::InboxPrefix => INBOX_PREFIX_KEY,
         SecretEntry::MqttUrl => MQTT_URL_KEY,
         SecretEntry::MqttAuthorities => MQTT_CA_KEY,
     }

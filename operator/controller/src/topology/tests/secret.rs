@@ -192,6 +192,25 @@ async fn only_a_user_for_devices_gets_what_they_need() {
 }
 
 #[tokio::test]
+async fn a_secret_names_only_a_private_inbox_prefix_that_is_granted() {
+    for (grant, prefix) in [
+        ("_INBOX_user.web.>", Some("_INBOX_user.web")),
+        ("_INBOX_user.*.>", None),
+        ("_INBOX_user.>", None),
+        ("_INBOX.web.>", None),
+    ] {
+        let kubernetes = Kubernetes::default();
+        let spec = format!("permissions: {{subscribe: {{allow: [news, '{grant}']}}}}");
+        save(&kubernetes, &web(&spec), "creds")
+            .await
+            .expect("it is saved");
+        let secret = kubernetes.get(WEB).expect("it exists");
+        let expected = prefix.map(|text| k8s_openapi::ByteString(text.as_bytes().to_vec()));
+        assert_eq!(secret["data"]["inbox-prefix"], json!(expected), "{grant}");
+    }
+}
+
+#[tokio::test]
 async fn another_name_moves_the_secret() {
     let kubernetes = Kubernetes::default();
     save(&kubernetes, &web(""), "creds")
