@@ -286,7 +286,7 @@ impl Reloader {
     fn install(&self, before: &Options, after: &Options, plan: &Plan, snapshot: Snapshot) {
         let Parts { hub, trust, .. } = &self.parts;
         let Snapshot { logins, accounts } = snapshot;
-        logins.token_issuers.start(&self.parts.hub);
+        logins.token_issuers.start(hub);
         trust.token_issuers.store(Arc::new(logins.token_issuers));
         let changed = plan.parts();
         // The server's tags are an input of callouts.
