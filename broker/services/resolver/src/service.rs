@@ -1,8 +1,8 @@
 //! The claims service of the system account. Users push, list and delete account JWTs through it,
 //! and servers synchronize them.
 //!
-//! A resolver with a directory serves every request. One without applies updates only to accounts
-//! that it has, and keeps them until the server stops.
+//! A resolver with a directory serves every request, except that a cache answers no lookups. One
+//! without applies updates only to accounts that it has, and keeps them until the server stops.
 
 use std::mem::take;
 use std::sync::atomic::Ordering;
@@ -288,6 +288,7 @@ impl ClaimsService {
             RequestKind::Delete => self.report(&request.reply, self.delete(body)),
             RequestKind::List => self.list(&request.reply),
             RequestKind::Pack => self.pack(&request.reply, &request.body),
+            RequestKind::Lookup if !self.resolver.backend().source.answers_lookups() => {}
             RequestKind::Lookup => {
                 let account = request.account.as_deref().unwrap_or_default();
                 // An empty response means that there is no such account.

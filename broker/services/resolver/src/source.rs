@@ -8,7 +8,7 @@ use bytes::Bytes;
 use monitor::Sources;
 use pki::http_client::HttpClient;
 use pki::tls;
-use settings::options::Resolver;
+use settings::options::{DirectoryKind, Resolver};
 use sockets::{Delivery, Hub, Publish};
 use tokio::sync::mpsc;
 
@@ -27,6 +27,9 @@ pub enum Source {
     /// The other servers that share the system account.
     Servers {
         timeout: Duration,
+        /// Whether this server responds to lookups, including its own. A cache does not: it may have missed updates, and
+        /// its empty response could end a lookup before the server that has the JWT responds.
+        answers_lookups: bool,
     },
 }
 
@@ -53,8 +56,9 @@ impl Source {
     pub fn new(settings: &settings::Options) -> anyhow::Result<Source> {
         Ok(match &settings.resolver {
             None | Some(Resolver::Memory) => Source::Memory,
-            Some(Resolver::Directory { timeout, .. }) => Source::Servers {
+            Some(Resolver::Directory { kind, timeout, .. }) => Source::Servers {
                 timeout: timeout.unwrap_or(TIMEOUT),
+                answers_lookups: *kind == DirectoryKind::Full,
             },
             Some(Resolver::Url(url)) => Source::Url(Box::new(Endpoint::new(url, settings)?)),
         })
@@ -68,12 +72,25 @@ impl Source {
         Ok(())
     }
 
+    pub fn answers_lookups(&self) -> bool {
+        matches!(
+            self,
+            Source::Servers {
+                answers_lookups: true,
+                ..
+            }
+        )
+    }
+
     /// Fetches the JWT of an account.
     pub async fn fetch(&self, peers: &Peers, account: &str) -> anyhow::Result<String> {
         let jwt = match self {
             Source::Memory => bail!("account is not configured"),
             Source::Url(endpoint) => endpoint.get(account).await?,
-            Source::Servers { timeout } => peers.fetch(account, *timeout).await?,
+            Source::Servers {
+                timeout,
+                answers_lookups,
+            } => peers.fetch(account, *timeout, *answers_lookups).await?,
         };
         Ok(std::str::from_utf8(&jwt)?.to_owned())
     }
@@ -128,7 +145,12 @@ impl Peers {
     }
 
     /// Returns the first JWT that any server responds with.
-    async fn fetch(&self, account: &str, timeout: Duration) -> anyhow::Result<Bytes> {
+    async fn fetch(
+        &self,
+        account: &str,
+        timeout: Duration,
+        answers_itself: bool,
+    ) -> anyhow::Result<Bytes> {
         let (hub, system_account) = self
             .attached()
             .context("not connected to other servers yet")?;
@@ -144,9 +166,10 @@ impl Peers {
             .account(system_account)
             .matches(subject.as_bytes());
         let subscribers = matches.plain().count() + matches.queues().count();
-        // This server responds to its own lookups too.
-        let own = 1;
-        let expected = own + others.max(usize::from(subscribers > own));
+        // One of the subscriptions is this server's.
+        let has_other_subscriber = subscribers > 1;
+        let own = usize::from(answers_itself);
+        let expected = own + others.max(usize::from(has_other_subscriber));
         if expected == own {
             bail!("account jwt not found");
         }

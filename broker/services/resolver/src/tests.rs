@@ -262,3 +262,36 @@ async fn a_lone_server_looks_accounts_up_with_a_system_client() {
         assert!(resolver.fetch(&account(2)).await);
     }
 }
+
+#[tokio::test]
+async fn only_a_full_resolver_answers_lookups() {
+    for kind in [DirectoryKind::Cache, DirectoryKind::Full] {
+        let dir = tempfile::tempdir().unwrap();
+        let resolver = open(directory(&dir, kind)).await.unwrap();
+        let token = jwt(2, 0, |_| {});
+        push(&resolver, &token).unwrap();
+        let (hub, _) = member("N1", &resolver).await;
+        let (sender, mut responses) = mpsc::unbounded_channel();
+        let collect = move |response: &sockets::Delivery<'_>| {
+            sender.send(response.payload().to_vec()).ok();
+        };
+        hub.router
+            .subscribe(&account(99), "inbox", None, Arc::new(collect));
+        // Requests are handled in order, so the pack comes first only if the lookup has no response.
+        let lookup = format!("$SYS.REQ.ACCOUNT.{}.CLAIMS.LOOKUP", account(2));
+        for subject in [lookup.as_str(), "$SYS.REQ.CLAIMS.PACK"] {
+            let request = sockets::Publish {
+                subject: subject.as_bytes(),
+                reply: &b"inbox"[..],
+                ..sockets::Publish::default()
+            };
+            hub.router
+                .publish(&hub.router.account(&account(99)), &request);
+        }
+        let expected = match kind {
+            DirectoryKind::Full => token,
+            DirectoryKind::Cache => format!("{}|{token}", account(2)),
+        };
+        assert_eq!(responses.recv().await, Some(expected.into_bytes()));
+    }
+}
