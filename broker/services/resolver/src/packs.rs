@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use identity::jwt::AccountClaims;
 use pki::now_s;
 
 use crate::Resolver;
@@ -49,13 +50,25 @@ impl Resolver {
         for (label, token) in pack.lines().filter_map(|line| line.split_once('|')) {
             let merged = match label {
                 DELETION_LABEL => self.accept_deletion(token).map(drop),
-                _ => Version::of_jwt(token, &self.rules.load(), now_s())
-                    .and_then(|version| self.accept(version)),
+                _ => self.merge_jwt(token.trim()),
             };
             if let Err(error) = merged {
                 tracing::debug!("ignoring an account version from another server: {error:#}");
             }
         }
         self.save_pending();
+    }
+
+    /// A JWT that has expired still replaces an older one, which would otherwise keep its account open.
+    fn merge_jwt(&self, text: &str) -> anyhow::Result<()> {
+        let claims = AccountClaims::decode(text)?;
+        let checked_at_s = match claims.expires_at_s {
+            Some(end_s) if self.jwt(&claims.subject).is_some() => {
+                now_s().min(end_s.saturating_sub(1))
+            }
+            _ => now_s(),
+        };
+        let claims = self.rules.load().accept_account(claims, checked_at_s)?;
+        self.accept(Version::new(text, claims))
     }
 }

@@ -295,3 +295,20 @@ async fn only_a_full_resolver_answers_lookups() {
         assert_eq!(responses.recv().await, Some(expected.into_bytes()));
     }
 }
+
+#[tokio::test]
+async fn an_expired_jwt_from_a_peer_replaces_only_an_older_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let resolver = open(directory(&dir, DirectoryKind::Full)).await.unwrap();
+    push(&resolver, &limited(2, 20, 1)).unwrap();
+    push(&resolver, &limited(3, 0, 1)).unwrap();
+    for number in 2..=4 {
+        let expired = jwt(number, 10, |claims| claims.expires_at_s = Some(EPOCH_S));
+        resolver.merge(&format!("{}|{expired}", account(number)));
+    }
+    let expiry_of = |number| resolver.account(&account(number)).unwrap().expires_at_s;
+    assert_eq!([2, 3].map(expiry_of), [Some(EPOCH_S), None]);
+    assert_eq!(limit_of(&resolver, 4), None);
+    let restarted = open(directory(&dir, DirectoryKind::Full)).await.unwrap();
+    assert_eq!(limit_of(&restarted, 2), None);
+}
