@@ -153,3 +153,54 @@ async fn only_the_withdrawal_of_its_key_ends_a_connection_with_a_valid_token() {
     assert_eq!(watcher.receive().await.text(), "no will");
     assert!(may_publish(&mut bystander, "a").await);
 }
+
+#[tokio::test]
+async fn a_waiting_pull_ends_when_its_token_expires() {
+    let dir = tempfile::tempdir().expect("temporary directories can be made");
+    let key = Key::p256("1");
+    let site = Site::start(dir.path(), ISSUER, json!({"jwks": jwks(&[&key])})).await;
+    let lasting = key.sign(&claims(ISSUER, "web", Value::Null));
+    // The inbox keeps a subscriber, so that the pull does not end for lack of interest.
+    let mut listener = site.client(&lasting).await;
+    listener
+        .exchange("SUB inbox 1\r\n")
+        .await
+        .expect("it subscribes");
+    let options = ConnectOptions::with_token(lasting).connection_timeout(e2e::DEADLINE);
+    let owner = options
+        .connect(site.broker.setup.url())
+        .await
+        .expect("a login");
+    let api = async |call: &str, body: String| -> Value {
+        let response = owner.request(format!("$JS.API.{call}"), body.into()).await;
+        response.map_or(Value::Null, |response| {
+            serde_json::from_slice(&response.payload).expect("JSON")
+        })
+    };
+    let stream = json!({"name": "S"});
+    let consumer =
+        json!({"stream_name": "S", "config": {"durable_name": "C", "ack_policy": "explicit"}});
+    until("the consumer exists", async || {
+        api("STREAM.CREATE.S", stream.to_string()).await;
+        let info = api("CONSUMER.CREATE.S.C", consumer.to_string()).await;
+        (info["name"] == "C").then_some(()).ok_or(info)
+    })
+    .await;
+    let expect_waiting = async |count: u64| {
+        until("the expected pulls wait", async || {
+            let info = api("CONSUMER.INFO.S.C", String::new()).await;
+            (info["num_waiting"] == count).then_some(()).ok_or(info)
+        })
+        .await;
+    };
+
+    let expires_at_s = now_s() + SHORT_LIFETIME_S;
+    let short = key.sign(&claims(ISSUER, "web", json!({"exp": expires_at_s})));
+    let mut puller = site.client(&short).await;
+    puller
+        .send("SUB inbox 1\r\nPUB $JS.API.CONSUMER.MSG.NEXT.S.C inbox 1\r\n9\r\n")
+        .await;
+    expect_waiting(1).await;
+    assert_closed_without_error(puller).await;
+    expect_waiting(0).await;
+}

@@ -81,8 +81,8 @@ impl Sender {
         deliver_subjects
     }
 
-    /// Ends all waiting pulls, because the login was withdrawn. Otherwise they would resume when the client logs in
-    /// with narrower credentials and subscribes to the same inboxes.
+    /// Ends all waiting pulls, because the login was withdrawn or has expired. Otherwise they would resume when the
+    /// client logs in with narrower credentials and subscribes to the same inboxes.
     pub fn end_reads(&mut self) {
         self.reads.retain(|read| {
             if read.deliver_subject.is_none() {
