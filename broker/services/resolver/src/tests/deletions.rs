@@ -3,6 +3,7 @@
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
+use sha2::{Digest, Sha256};
 
 use super::*;
 
@@ -182,4 +183,19 @@ async fn only_a_full_resolver_refuses_accounts_beyond_its_limit() {
         resolver.delete(&deletion(&[2], 0)).unwrap();
         push(&resolver, &limited(3, 5, 1)).unwrap();
     }
+}
+
+/// Later releases read this file. Release 0.4.0 and nats-server skip it only because of its extension.
+#[tokio::test]
+async fn a_deletion_is_stored_as_its_request_under_its_hash() {
+    let dir = tempfile::tempdir().unwrap();
+    let resolver = open(directory(&dir, DirectoryKind::Full)).await.unwrap();
+    let request = deletion(&[2, 3], 0);
+    resolver.delete(&request).unwrap();
+    let hash: [u8; 32] = Sha256::digest(&request).into();
+    let name = hash.map(|byte| format!("{byte:02x}")).concat();
+    let path = dir.path().join("jwt");
+    let stored = std::fs::read_to_string(path.join(format!("{name}.deletion")));
+    assert_eq!(stored.unwrap(), request);
+    assert_eq!(std::fs::read_dir(path).unwrap().count(), 1);
 }
