@@ -199,3 +199,33 @@ async fn a_deletion_is_stored_as_its_request_under_its_hash() {
     assert_eq!(stored.unwrap(), request);
     assert_eq!(std::fs::read_dir(path).unwrap().count(), 1);
 }
+
+#[tokio::test]
+async fn the_oldest_deletions_are_forgotten_unless_their_jwt_is_preloaded() {
+    let dir = tempfile::tempdir().unwrap();
+    let configured = preloading(
+        directory(&dir, DirectoryKind::Full),
+        &[(2, limited(2, 40, 1))],
+    );
+    let resolver = start(&configured).await.unwrap();
+    for request in [
+        deletion(&[5, 6], 10),
+        deletion(&[3, 4], 20),
+        deletion(&[2], 30),
+    ] {
+        resolver.delete(&request).unwrap();
+    }
+    push(&resolver, &limited(4, 0, 1)).unwrap();
+    resolver.forget_deletions_beyond(1);
+    for resolver in [resolver, start(&configured).await.unwrap()] {
+        let is_deleted = |number| {
+            let version = resolver.version(&account(number));
+            version.is_some_and(|version| version.is_deletion())
+        };
+        assert_eq!(
+            [2, 3, 4, 5, 6].map(is_deleted),
+            [true, false, false, true, true]
+        );
+        assert_eq!(limit_of(&resolver, 4), Some(1));
+    }
+}
