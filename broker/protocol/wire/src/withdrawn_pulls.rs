@@ -1,13 +1,13 @@
 //! The notice that a consumer's waiting pulls must end, because their receiver has lost its grant.
 //!
-//! It is sent to the consumer's pull subject, with a reply subject that clients cannot use. Its payload lists filters
-//! for the reply subjects of the pulls, one on each line. The first line is malformed JSON, so a server that does not
+//! It is sent to the consumer's pull subject, with a reply subject that clients cannot use. Its payload lists the
+//! exact reply subjects of the pulls, one on each line. The first line is malformed JSON, so a server that does not
 //! know the notice refuses it as a bad request and delivers nothing.
 
 /// The reply subject of a notice.
 pub const REPLY: &[u8] = b"$JS.WITHDRAWN";
-/// The limit on the filters in one notice.
-pub const FILTERS_MAX: usize = 32;
+/// The limit on the reply subjects in one notice.
+pub const REPLIES_MAX: usize = 32;
 const FIRST_LINE: &[u8] = b"{withdrawn}\n";
 
 /// Whether a subject is that of a pull request, under any API prefix.
@@ -16,19 +16,19 @@ pub fn is_pull(subject: &[u8]) -> bool {
 }
 
 /// The payload of a notice.
-pub fn encode(filters: &[Vec<u8>]) -> Vec<u8> {
+pub fn encode(replies: &[Vec<u8>]) -> Vec<u8> {
     let mut payload = FIRST_LINE.to_vec();
-    payload.extend(filters.join(&b'\n'));
+    payload.extend(replies.join(&b'\n'));
     payload
 }
 
-/// The filters of a notice; `None` for any other message.
+/// The reply subjects that a notice lists; `None` for any other message.
 pub fn decode<'a>(reply: &[u8], payload: &'a [u8]) -> Option<Vec<&'a [u8]>> {
     if reply != REPLY {
         return None;
     }
     let lines = payload.strip_prefix(FIRST_LINE)?.split(|it| *it == b'\n');
-    Some(lines.take(FILTERS_MAX).collect())
+    Some(lines.take(REPLIES_MAX).collect())
 }
 
 #[cfg(test)]
@@ -37,9 +37,9 @@ mod tests {
 
     #[test]
     fn only_a_server_can_send_a_notice() {
-        let filters = [b"_INBOX.a.>".to_vec(), b"_R_.b.c".to_vec()];
-        let payload = encode(&filters);
-        assert_eq!(decode(REPLY, &payload).unwrap(), filters);
+        let replies = [b"_INBOX.a.1".to_vec(), b"_R_.b.c".to_vec()];
+        let payload = encode(&replies);
+        assert_eq!(decode(REPLY, &payload).unwrap(), replies);
         assert_eq!(decode(b"_INBOX.a", &payload), None);
         assert!(crate::reserved::is_reply(REPLY));
     }

@@ -38,7 +38,7 @@ impl Account {
             return;
         };
         let ended = responses.table.lock().remove_if(ends);
-        let mut replies: BTreeMap<Vec<u8>, Vec<Vec<u8>>> = BTreeMap::new();
+        let mut by_subject: BTreeMap<Vec<u8>, Vec<Vec<u8>>> = BTreeMap::new();
         for (token, expected) in ended {
             let mapped = self.mapped(&expected.request);
             let subject = mapped.unwrap_or_else(|| expected.request.to_vec());
@@ -49,27 +49,26 @@ impl Account {
                 true => responses.measured_subject(token),
                 false => responses.subject(token),
             };
-            replies.entry(subject).or_default().push(reply);
+            by_subject.entry(subject).or_default().push(reply);
         }
-        for (subject, filters) in replies {
-            self.end_pulls(&subject, &filters);
+        for (subject, replies) in by_subject {
+            self.end_pulls(&subject, &replies);
         }
     }
 
-    /// Ends the pulls that were sent to `subject`, which is mapped already, with a reply subject that matches one of the
-    /// filters.
-    pub(crate) fn end_pulls(self: &Arc<Self>, subject: &[u8], filters: &[Vec<u8>]) {
+    /// Ends the pulls that were sent to `subject`, which is mapped already, with exactly one of these reply subjects.
+    pub(crate) fn end_pulls(self: &Arc<Self>, subject: &[u8], replies: &[Vec<u8>]) {
         let mut matches = self.matches(subject);
         for sub in matches.plain() {
             if let Target::Service(link) = &sub.target {
-                self.end_imported_pulls(link, subject, filters);
+                self.end_imported_pulls(link, subject, replies);
             }
         }
         matches.retain_plain(|sub: &Sub| !matches!(sub.target, Target::Service(_)));
         let Some(subject) = Field::new(subject) else {
             return;
         };
-        for chunk in filters.chunks(withdrawn_pulls::FILTERS_MAX) {
+        for chunk in replies.chunks(withdrawn_pulls::REPLIES_MAX) {
             let body = withdrawn_pulls::encode(chunk);
             let notice = Message {
                 account: self,
@@ -92,7 +91,7 @@ impl Account {
         self: &Arc<Self>,
         link: &ServiceLink,
         subject: &[u8],
-        filters: &[Vec<u8>],
+        replies: &[Vec<u8>],
     ) {
         let request = match &link.renaming {
             None => Some(subject.to_vec()),
@@ -104,9 +103,7 @@ impl Account {
         link.exporter.end_responses(&|expected: &PendingResponse| {
             Arc::ptr_eq(&expected.account, self)
                 && expected.request[..] == request[..]
-                && filters
-                    .iter()
-                    .any(|filter| subject::matches(filter, &expected.reply))
+                && replies.iter().any(|reply| reply[..] == expected.reply[..])
         });
     }
 }

@@ -1,6 +1,10 @@
 //! The consumer requests through which a client receives messages, kept so that they can be authorized again.
 
-use std::{cmp::Reverse, collections::HashMap, sync::atomic::Ordering};
+use std::{
+    cmp::Reverse,
+    collections::{HashMap, HashSet},
+    sync::atomic::Ordering,
+};
 
 use budget::{Holding, Purpose};
 use memchr::memmem;
@@ -9,20 +13,20 @@ use wire::{client::Publish, withdrawn_pulls};
 
 use crate::model::account::Account;
 
-/// Memory for the reads of one client, about 2,000. Beyond it, the least recently used half is forgotten.
+/// Memory for the reads of one client, about 1,500. Beyond it, at least half of them are forgotten.
 const BYTES_MAX: u64 = 256 << 10;
 /// The bytes charged for a read besides its subjects.
 const READ_OVERHEAD_BYTES: u64 = 64;
-/// Separates the two subjects in the key of a push consumer. No subject contains it.
+/// Separates the two subjects in the key of a read. No subject contains it.
 const SEPARATOR: u8 = b' ';
 
-/// One read: the pulls on a consumer, or the creation of a push consumer.
+/// One read: the pulls on a consumer that share a reply subject, or the creation of a push consumer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Read<'a> {
     /// The subject of the request, as the client published it.
     pub request: &'a [u8],
-    /// Present for a push consumer.
-    pub deliver_subject: Option<&'a [u8]>,
+    /// The reply subject of a pull, or the deliver subject of a push consumer.
+    pub destination: &'a [u8],
 }
 
 impl<'a> Read<'a> {
@@ -30,8 +34,12 @@ impl<'a> Read<'a> {
         let mut parts = key.splitn(2, |byte| *byte == SEPARATOR);
         Read {
             request: parts.next().unwrap_or_default(),
-            deliver_subject: parts.next(),
+            destination: parts.next().unwrap_or_default(),
         }
+    }
+
+    pub fn is_pull(self) -> bool {
+        withdrawn_pulls::is_pull(self.request)
     }
 }
 
@@ -60,19 +68,19 @@ impl Reads {
     /// Records an authorized message if it is a read. Only an import gives the API a prefix outside `$JS`.
     #[inline]
     pub fn note(&mut self, account: &Account, publish: &Publish<'_>) {
-        if publish.reply.is_some()
+        if let Some(reply) = publish.reply.as_deref()
             && (publish.subject.starts_with(b"$JS.")
                 || account.has_imported_services.load(Ordering::Relaxed))
         {
             let payload = &publish.message[publish.header_len..];
-            self.note_request(account, &publish.subject, payload);
+            self.note_request(account, &publish.subject, reply, payload);
         }
     }
 
     #[inline(never)]
-    fn note_request(&mut self, account: &Account, subject: &[u8], payload: &[u8]) {
+    fn note_request(&mut self, account: &Account, subject: &[u8], reply: &[u8], payload: &[u8]) {
         if withdrawn_pulls::is_pull(subject) {
-            self.insert(account, subject);
+            self.insert(account, &[subject, reply].join(&SEPARATOR));
         } else if let Some(deliver_subject) = deliver_subject(subject, payload) {
             let key = [subject, deliver_subject.as_bytes()].join(&SEPARATOR);
             self.insert(account, &key);
@@ -111,17 +119,26 @@ impl Reads {
 }
 
 impl Table {
-    /// Forgets the push consumers without a subscriber, and then the oldest reads until half of the memory is free.
+    /// Forgets the reads without a subscriber, and then the oldest until half of the memory is free. Pulls that are not
+    /// their consumer's latest go first, so that a busy consumer does not displace an idle one.
     fn shrink(&mut self, account: &Account) {
         let is_running = |key: &[u8]| {
-            let deliver_subject = Read::of_key(key).deliver_subject;
-            deliver_subject.is_none_or(|subject| account.has_literal_interest(subject))
+            let read = Read::of_key(key);
+            match read.is_pull() {
+                true => account.has_interest(read.destination),
+                false => account.has_literal_interest(read.destination),
+            }
         };
         let mut reads: Vec<(Box<[u8]>, u64)> = self.serials.drain().collect();
         reads.retain(|(key, _)| is_running(key));
         reads.sort_unstable_by_key(|(_, serial)| Reverse(*serial));
+        let mut consumers: HashSet<Vec<u8>> = HashSet::new();
+        let (latest, earlier): (Vec<_>, Vec<_>) = reads.into_iter().partition(|(key, _)| {
+            let read = Read::of_key(key);
+            !read.is_pull() || consumers.insert(read.request.to_vec())
+        });
         let mut bytes = 0;
-        for (key, serial) in reads {
+        for (key, serial) in latest.into_iter().chain(earlier) {
             if bytes + cost(&key) > BYTES_MAX / 2 {
                 break;
             }
@@ -162,10 +179,10 @@ mod tests {
         Account::new("A", Arc::default(), &Default::default(), &Arc::default())
     }
 
-    fn has(reads: &mut Reads, request: &[u8], deliver_subject: Option<&[u8]>) -> bool {
+    fn has(reads: &mut Reads, request: &[u8], destination: &[u8]) -> bool {
         let mut is_found = false;
         reads.retain(|read| {
-            is_found |= read.request == request && read.deliver_subject == deliver_subject;
+            is_found |= read.request == request && read.destination == destination;
             true
         });
         is_found
@@ -176,14 +193,16 @@ mod tests {
         let account = account();
         let mut reads = Reads::default();
         let push = br#"{"config": {"deliver_subject": "to"}}"#;
-        reads.note_request(&account, CREATE, br#"{"config": {}}"#);
-        reads.note_request(&account, CREATE, b"{");
-        reads.note_request(&account, b"$JS.API.CONSUMER.INFO.S.C", push);
+        reads.note_request(&account, CREATE, b"inbox", br#"{"config": {}}"#);
+        reads.note_request(&account, CREATE, b"inbox", b"{");
+        reads.note_request(&account, b"$JS.API.CONSUMER.INFO.S.C", b"inbox", push);
         assert!(reads.0.is_none());
-        reads.note_request(&account, CREATE, push);
-        reads.note_request(&account, PULL, b"1");
-        assert!(has(&mut reads, CREATE, Some(&b"to"[..])));
-        assert!(has(&mut reads, PULL, None));
+        reads.note_request(&account, CREATE, b"inbox", push);
+        reads.note_request(&account, PULL, b"first", b"1");
+        reads.note_request(&account, PULL, b"second", b"1");
+        assert!(has(&mut reads, CREATE, b"to"));
+        assert!(has(&mut reads, PULL, b"first"));
+        assert!(has(&mut reads, PULL, b"second"));
         reads.retain(|_| false);
         assert_eq!(reads.0.unwrap().memory.amount(), 0);
     }
@@ -191,16 +210,31 @@ mod tests {
     #[test]
     fn the_limit_keeps_a_consumer_that_is_in_use() {
         let account = account();
+        // The account subscribes to all reply subjects of its pending responses.
+        let reply = account.responses().subject(0);
         let mut reads = Reads::default();
         for number in 0..10_000 {
             let other = format!("$JS.API.CONSUMER.MSG.NEXT.S.{number}");
-            reads.note_request(&account, other.as_bytes(), b"1");
+            reads.note_request(&account, other.as_bytes(), &reply, b"1");
             if number % 500 == 0 {
-                reads.note_request(&account, PULL, b"1");
+                reads.note_request(&account, PULL, &reply, b"1");
             }
         }
-        assert!(has(&mut reads, PULL, None));
-        assert!(!has(&mut reads, b"$JS.API.CONSUMER.MSG.NEXT.S.0", None));
+        assert!(has(&mut reads, PULL, &reply));
+        assert!(!has(&mut reads, b"$JS.API.CONSUMER.MSG.NEXT.S.0", &reply));
         assert!(reads.0.unwrap().memory.amount() <= BYTES_MAX);
+    }
+
+    #[test]
+    fn a_busy_consumer_does_not_displace_an_idle_one() {
+        let account = account();
+        let responses = account.responses();
+        let mut reads = Reads::default();
+        reads.note_request(&account, PULL, &responses.subject(0), b"1");
+        for token in 1..10_000 {
+            let busy = b"$JS.API.CONSUMER.MSG.NEXT.S.busy";
+            reads.note_request(&account, busy, &responses.subject(token), b"1");
+        }
+        assert!(has(&mut reads, PULL, &responses.subject(0)));
     }
 }

@@ -1,6 +1,6 @@
 //! The publishing side of a logged-in client or device.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use identity::{Login, Permissions};
 use subject::MatchCache;
@@ -64,6 +64,7 @@ impl Sender {
     /// consumers that the client created and may no longer create, except those that its permissions name explicitly.
     pub fn recheck_reads(&mut self) -> Vec<Vec<u8>> {
         let mut deliver_subjects = Vec::new();
+        let mut pulls = Pulls::new();
         self.reads.retain(|read| {
             let is_direct = self.has_direct_api && reserved::is_local_jetstream(read.request);
             let mapped = self.account.mapped(read.request).filter(|_| !is_direct);
@@ -71,27 +72,34 @@ impl Sender {
             if self.permissions.can_publish(request) {
                 return true;
             }
-            match read.deliver_subject {
-                None => end_pulls(&self.account, &self.connection, request),
-                Some(subject) if self.permissions.names_subscription(subject) => return true,
-                Some(subject) => deliver_subjects.push(subject.to_vec()),
+            if read.is_pull() {
+                let replies = pulls.entry(request.to_vec()).or_default();
+                replies.push(read.destination.to_vec());
+            } else if self.permissions.names_subscription(read.destination) {
+                return true;
+            } else {
+                deliver_subjects.push(read.destination.to_vec());
             }
             false
         });
+        end_pulls(&self.account, &pulls);
         deliver_subjects
     }
 
     /// Ends all waiting pulls, because the login was withdrawn or has expired. Otherwise they would resume when the
     /// client logs in with narrower credentials and subscribes to the same inboxes.
     pub fn end_reads(&mut self) {
+        let mut pulls = Pulls::new();
         self.reads.retain(|read| {
-            if read.deliver_subject.is_none() {
+            if read.is_pull() {
                 let mapped = self.account.mapped(read.request);
-                let request = mapped.as_deref().unwrap_or(read.request);
-                end_pulls(&self.account, &self.connection, request);
+                let request = mapped.unwrap_or_else(|| read.request.to_vec());
+                let replies = pulls.entry(request).or_default();
+                replies.push(read.destination.to_vec());
             }
             false
         });
+        end_pulls(&self.account, &pulls);
     }
 
     pub fn account(&self) -> &Arc<Account> {
@@ -214,13 +222,13 @@ fn message<'a>(
     }
 }
 
-/// Ends the pulls on a subject that deliver to one of the connection's subscriptions.
-fn end_pulls(account: &Arc<Account>, connection: &Connection, subject: &[u8]) {
-    let filters: Vec<Vec<u8>> = {
-        let subs = connection.subs.lock();
-        subs.iter().map(|sub| sub.subject().to_vec()).collect()
-    };
-    account.end_pulls(subject, &filters);
+/// The reply subjects of pulls, by the mapped subject that they were sent to.
+type Pulls = BTreeMap<Vec<u8>, Vec<Vec<u8>>>;
+
+fn end_pulls(account: &Arc<Account>, pulls: &Pulls) {
+    for (subject, replies) in pulls {
+        account.end_pulls(subject, replies);
+    }
 }
 
 /// Delivers without the account's mappings and service imports.

@@ -45,9 +45,9 @@ impl Consumers {
             return out.push(nobody_listens(&request.subject, reply));
         };
         let (now_ns, mut actions) = (replica.now_ns(), Vec::new());
-        if let Some(filters) = withdrawn_pulls::decode(&reply, &request.payload) {
+        if let Some(replies) = withdrawn_pulls::decode(&reply, &request.payload) {
             self.with_source(replica, id, |delivery, _| {
-                delivery.end_withdrawn_pulls(&filters, &mut actions);
+                delivery.end_withdrawn_pulls(&replies, &mut actions);
             });
             return self.perform(replica, id, actions, out);
         }
