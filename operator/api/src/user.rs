@@ -117,7 +117,7 @@ pub struct UserSpec {
     pub oidc: Option<OidcLogin>,
     /// Template of the credentials Secret, which holds `user.creds` or `user.jwt`, `url` and, with TLS, `ca.crt`.
     /// With `authMethod: Password` it adds `username` and `password`. Except for `JWT` and `NKey`, an MQTT listener adds
-    /// `mqtt-url` and, with TLS, `mqtt-ca.crt`. That of a leafnode holds `leafnode-ca.crt`. If `permissions.subscribe.allow`
+    /// `mqtt-url` and, with TLS, `mqtt-ca.crt`. With TLS for leafnodes, it holds `leafnode-ca.crt`. If `permissions.subscribe.allow`
     /// lists `_INBOX_user.NAME.>`, `inbox-prefix` holds `_INBOX_user.NAME`.
     /// Kubernetes only. Default: a Secret named after the User.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use api::User;
-use api::user::{AuthMethod, ConnectionType, SecretEntry, SecretTemplate};
+use api::user::{AuthMethod, SecretEntry, SecretTemplate};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use k8s_openapi::ByteString;
@@ -69,7 +69,6 @@ struct Plan {
     name: String,
     template: SecretTemplate,
     method: AuthMethod,
-    is_leafnode: bool,
     inbox_prefix: Option<String>,
     connection_details: ConnectionDetails,
     owner: OwnerReference,
@@ -250,17 +249,11 @@ fn holds_keys(secret: &core::Secret) -> bool {
 impl Plan {
     fn new(user: &User, connection_details: &ConnectionDetails) -> Plan {
         let template = user.spec.secret_template.clone().unwrap_or_default();
-        let mut connection_types = user
-            .spec
-            .limits
-            .iter()
-            .flat_map(|it| &it.allowed_connection_types);
         Plan {
             namespace: user.namespace().unwrap_or_default(),
             name: template.name.clone().unwrap_or_else(|| user.name_any()),
             template,
             method: user.spec.auth_method,
-            is_leafnode: connection_types.any(|it| *it == ConnectionType::Leafnode),
             inbox_prefix: reconcile::private_inbox_prefix(&user.spec).map(str::to_owned),
             connection_details: connection_details.clone(),
             owner: OwnerReference {
@@ -313,8 +306,7 @@ impl Plan {
         if let Some(authorities) = &self.connection_details.authorities {
             data.insert(CA_KEY.to_owned(), bytes(authorities));
         }
-        let leafnode_authorities = self.connection_details.leafnode_authorities.as_deref();
-        if let Some(authorities) = leafnode_authorities.filter(|_| self.is_leafnode) {
+        if let Some(authorities) = &self.connection_details.leafnode_authorities {
             data.insert(LEAFNODE_CA_KEY.to_owned(), bytes(authorities));
         }
         if let Some(Password { username, password }) = password {
