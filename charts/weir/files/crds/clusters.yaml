@@ -5419,8 +5419,8 @@ spec:
                           type: string
                         maxSessionAge:
                           description: |-
-                            Connections are closed at 80% to 100% of this age, so that clients reconnect with a current token. Default: a
-                            connection outlives its token.
+                            Connections are closed at 80% to 100% of this age, even if their token is still valid. Default: a connection ends
+                            when its token expires.
                           maxLength: 64
                           pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                           type: string
@@ -5456,8 +5456,8 @@ spec:
                     properties:
                       maxSessionAge:
                         description: |-
-                          Connections are closed at 80% to 100% of this age, so that clients reconnect with a current token. Default: a
-                          connection outlives its token.
+                          Connections are closed at 80% to 100% of this age, even if their token is still valid. Default: a connection ends
+                          when its token expires.
                         maxLength: 64
                         pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                         type: string

@@ -289,6 +289,7 @@ spec:
                           - password
                           - mqtt-url
                           - mqtt-ca.crt
+                          - inbox-prefix
                           type: string
                         key:
                           maxLength: 253
@@ -748,7 +749,8 @@ spec:
                 description: |-
                   Template of the credentials Secret, which holds `user.creds` or `user.jwt`, `url` and, with TLS, `ca.crt`.
                   With `authMethod: Password` it adds `username` and `password`. Except for `JWT` and `NKey`, an MQTT listener adds
-                  `mqtt-url` and, with TLS, `mqtt-ca.crt`. That of a leafnode holds `leafnode-ca.crt`.
+                  `mqtt-url` and, with TLS, `mqtt-ca.crt`. With TLS for leafnodes, it holds `leafnode-ca.crt`. If `permissions.subscribe.allow`
+                  lists `_INBOX_user.NAME.>`, `inbox-prefix` holds `_INBOX_user.NAME`.
                   Kubernetes only. Default: a Secret named after the User.
                 properties:
                   annotations:
@@ -768,8 +770,8 @@ spec:
                         from:
                           description: |-
                             Entry to copy: `user.creds` (with `authMethod: JWT` or `Password`), `user.jwt` (with any other), `username` or
-                            `password` (with `Password`), `url`, `ca.crt`, `mqtt-url` or `mqtt-ca.crt`. An entry that the Secret lacks is not
-                            copied.
+                            `password` (with `Password`), `url`, `ca.crt`, `mqtt-url`, `mqtt-ca.crt` or `inbox-prefix`. An entry that the Secret
+                            lacks is not copied.
                           enum:
                           - user.creds
                           - user.jwt
@@ -779,6 +781,7 @@ spec:
                           - password
                           - mqtt-url
                           - mqtt-ca.crt
+                          - inbox-prefix
                           type: string
                         key:
                           description: Name of the additional key.
