@@ -38,7 +38,7 @@ pub async fn restored(world: &mut World) -> anyhow::Result<Outcome> {
     ensure!(status["streams"] == expected.len(), "{status}");
 
     let credentials = place.credentials("auditor").await?;
-    let session = place.session(BROKERS, &credentials).await?;
+    let session = place.session("auditor", &credentials).await?;
     for (name, stream) in expected {
         let found = inventory::of_stream(&session.client, name).await;
         for field in ["created", "messages"] {
