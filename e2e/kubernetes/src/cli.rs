@@ -4,9 +4,9 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 
 use crate::endpoint::Endpoint;
+use crate::lookup;
 use crate::objects::{CLUSTER, LATER, Objects, condition};
 use crate::programs::kubectl;
-use crate::publishing;
 use crate::world::{BROKERS, World};
 
 /// Runs a command against the namespace's Cluster, which must have the default TLS.
@@ -21,7 +21,7 @@ pub async fn run_as(
     let endpoint = Endpoint::of_user(&world.client, namespace, user).await?;
     let url = endpoint.url();
     let authority = endpoint.authority.context("the Secret has no CA")?;
-    let credentials = publishing::credentials(&world.client, namespace, user).await?;
+    let credentials = lookup::credentials(&world.client, namespace, user).await?;
     let file = tempfile::NamedTempFile::new()?;
     std::fs::write(&file, credentials)?;
     let server = format!("--server={url}");

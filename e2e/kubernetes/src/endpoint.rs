@@ -12,7 +12,7 @@ use kube::Client;
 use parking_lot::Mutex;
 use tempfile::NamedTempFile;
 
-use crate::publishing;
+use crate::lookup;
 
 pub const CLIENT_PORT: u16 = 4222;
 pub const WEBSOCKET_PORT: u16 = 8080;
@@ -35,9 +35,9 @@ pub struct Endpoint {
 impl Endpoint {
     /// Follows the `url` and `ca.crt` of a User's Secret.
     pub async fn of_user(client: &Client, namespace: &str, user: &str) -> anyhow::Result<Endpoint> {
-        let entries = publishing::entries(client, namespace, user).await?;
-        let url: ServerAddr = publishing::text(&entries, "url")?.parse()?;
-        let authority = publishing::text(&entries, AUTHORITY).ok();
+        let entries = lookup::entries(client, namespace, user).await?;
+        let url: ServerAddr = lookup::text(&entries, "url")?.parse()?;
+        let authority = lookup::text(&entries, AUTHORITY).ok();
         ensure!(
             url.tls_required() == authority.is_some(),
             "the Secret has a {} URL, and the entries {:?}",
@@ -56,7 +56,7 @@ impl Endpoint {
         let service = host.strip_suffix(".svc").and_then(|it| it.split_once('.'));
         let (service, namespace) = service.with_context(|| format!("{host} is no Service"))?;
         Ok(Endpoint {
-            address: publishing::address(client, namespace, service).await?,
+            address: lookup::address(client, namespace, service).await?,
             name: host.to_owned(),
             authority: authority.map(authority_file).transpose()?,
             is_websocket: false,

@@ -20,6 +20,7 @@ mod controllers;
 mod endpoint;
 mod evidence;
 mod lab;
+mod lookup;
 mod machine;
 mod objects;
 mod place;

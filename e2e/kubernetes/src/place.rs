@@ -4,11 +4,12 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 
 use crate::endpoint::{AUTHORITY, Endpoint};
+use crate::lookup;
 use crate::objects::{CONSUMER, KV_BUCKET, Kind, LATER, Objects, SOON, STREAM, USER, wait};
 use crate::programs::kubectl;
+use crate::s3;
 use crate::tenant::Session;
 use crate::world::World;
-use crate::{publishing, s3};
 
 pub struct Place<'a> {
     pub world: &'a World,
@@ -96,12 +97,12 @@ impl<'a> Place<'a> {
     }
 
     pub async fn credentials(&self, user: &str) -> anyhow::Result<String> {
-        publishing::credentials(&self.world.client, self.namespace, user).await
+        lookup::credentials(&self.world.client, self.namespace, user).await
     }
 
     /// The CAs in a User's Secret.
     pub async fn authority(&self, user: &str) -> anyhow::Result<String> {
-        publishing::entry(&self.world.client, self.namespace, user, AUTHORITY).await
+        lookup::entry(&self.world.client, self.namespace, user, AUTHORITY).await
     }
 
     /// Connects with these credentials to the brokers that the User's Secret names.

@@ -1,28 +1,23 @@
 //! The client that publishes all the time, and what it is owed.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Ready;
-use std::net::IpAddr;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use async_nats::{Event, jetstream};
 use e2e::{Ledger, Load};
-use k8s_openapi::ByteString;
-use k8s_openapi::api::core::v1::{Secret, Service};
 use k8s_openapi::jiff::Timestamp;
-use kube::{Api, Client};
+use kube::Client;
 
 use crate::endpoint::Endpoint;
+use crate::lookup;
 use crate::machine::Machine;
 
 /// Between two publishes.
 const EVERY: Duration = Duration::from_millis(10);
 /// Acknowledgements that show that publishing goes on.
 const GOES_ON: usize = 100;
-/// The entry of a User's Secret that holds its credentials file.
-const CREDENTIALS: &str = "user.creds";
 
 /// The longest time in which nothing was acknowledged.
 #[derive(Clone, Copy, Debug)]
@@ -118,45 +113,6 @@ impl Publishing {
     }
 }
 
-/// The address of a client Service.
-pub async fn address(client: &Client, namespace: &str, service: &str) -> anyhow::Result<IpAddr> {
-    let services: Api<Service> = Api::namespaced(client.clone(), namespace);
-    let service = services.get(service).await?;
-    let address = service.spec.and_then(|spec| spec.cluster_ip);
-    Ok(address
-        .context("the client Service has no address")?
-        .parse()?)
-}
-
-/// The credentials file of a User.
-pub async fn credentials(client: &Client, namespace: &str, secret: &str) -> anyhow::Result<String> {
-    entry(client, namespace, secret, CREDENTIALS).await
-}
-
-/// One entry of a Secret, as text.
-pub async fn entry(
-    client: &Client,
-    namespace: &str,
-    secret: &str,
-    key: &str,
-) -> anyhow::Result<String> {
-    let data = entries(client, namespace, secret).await?;
-    Ok(text(&data, key)?.to_owned())
-}
-
-type Entries = BTreeMap<String, ByteString>;
-
-pub async fn entries(client: &Client, namespace: &str, secret: &str) -> anyhow::Result<Entries> {
-    let secrets: Api<Secret> = Api::namespaced(client.clone(), namespace);
-    Ok(secrets.get(secret).await?.data.unwrap_or_default())
-}
-
-pub fn text<'a>(data: &'a Entries, key: &str) -> anyhow::Result<&'a str> {
-    let bytes = data.get(key);
-    let bytes = bytes.with_context(|| format!("no {key}, only {:?}", data.keys()))?;
-    Ok(std::str::from_utf8(&bytes.0)?)
-}
-
 /// Says when something happens to a client's connection: pauses are explained by that.
 fn tell(user: &str) -> impl Fn(Event) -> Ready<()> + Send + Sync + 'static {
     let user = user.to_owned();
@@ -184,7 +140,7 @@ pub async fn connect_with(
     adapt: impl FnOnce(Endpoint) -> Endpoint,
 ) -> anyhow::Result<async_nats::Client> {
     let endpoint = adapt(Endpoint::of_user(client, namespace, secret).await?);
-    let credentials = credentials(client, namespace, secret).await?;
+    let credentials = lookup::credentials(client, namespace, secret).await?;
     let options = endpoint
         .options(&credentials)?
         // It leaves a lost node within seconds.

@@ -6,9 +6,9 @@ use async_nats::connection::State;
 use serde_json::{Value, json};
 
 use crate::endpoint::Endpoint;
+use crate::lookup;
 use crate::objects::{ACCOUNT, CLUSTER, Kind, Objects, SOON, USER, wait};
 use crate::programs::kubectl;
-use crate::publishing;
 use crate::world::{BROKERS, NAMESPACE, World};
 
 pub struct Tenant<'a> {
@@ -65,7 +65,7 @@ impl<'a> Tenant<'a> {
         self.objects(USER).ready(SOON, user).await;
         let client = &self.world.client;
         let connecting = wait(SOON, "the User connects", async || {
-            let credentials = publishing::credentials(client, self.namespace, user).await?;
+            let credentials = lookup::credentials(client, self.namespace, user).await?;
             let endpoint = Endpoint::of_user(client, self.namespace, user).await?;
             Session::open(endpoint, credentials).await
         });

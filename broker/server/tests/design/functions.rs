@@ -22,10 +22,9 @@ const EXCEPTIONS: List<'_> = &[
     ("sockets", "leaf/establish.rs:bind"),
     (
         "kubernetes",
-        "scenarios/backups.rs:back_up_under_load scenarios/mqtt.rs:session scenarios/platform.rs:pod_template \
+        "scenarios/backups.rs:back_up_under_load scenarios/platform.rs:pod_template \
          scenarios/tls.rs:renewed scenarios/token_login.rs:rotated",
     ),
-    ("routing", "deliver/service.rs:deliver"),
     ("server", "jetstream.rs:start"),
     ("settings", "reload.rs:take_reloadable"),
     ("sim", "administration/operations.rs:request"),

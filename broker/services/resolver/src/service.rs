@@ -292,7 +292,7 @@ impl ClaimsService {
             RequestKind::Delete => self.report(&request.reply, self.delete(body)),
             RequestKind::List => self.list(&request.reply),
             RequestKind::Pack => self.pack(&request.reply, &request.body),
-            RequestKind::Lookup if !self.resolver.backend().source.answers_lookups() => {}
+            RequestKind::Lookup if !self.resolver.backend().source.serves_lookups() => {}
             RequestKind::Lookup => {
                 let account = request.account.as_deref().unwrap_or_default();
                 // An empty response means that there is no such account.

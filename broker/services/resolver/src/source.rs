@@ -29,7 +29,7 @@ pub enum Source {
         timeout: Duration,
         /// Whether this server responds to lookups, including its own. A cache does not: it may have missed updates, and
         /// its empty response could end a lookup before the server that has the JWT responds.
-        answers_lookups: bool,
+        serves_lookups: bool,
     },
 }
 
@@ -58,7 +58,7 @@ impl Source {
             None | Some(Resolver::Memory) => Source::Memory,
             Some(Resolver::Directory { kind, timeout, .. }) => Source::Servers {
                 timeout: timeout.unwrap_or(TIMEOUT),
-                answers_lookups: *kind == DirectoryKind::Full,
+                serves_lookups: *kind == DirectoryKind::Full,
             },
             Some(Resolver::Url(url)) => Source::Url(Box::new(Endpoint::new(url, settings)?)),
         })
@@ -72,11 +72,11 @@ impl Source {
         Ok(())
     }
 
-    pub fn answers_lookups(&self) -> bool {
+    pub fn serves_lookups(&self) -> bool {
         matches!(
             self,
             Source::Servers {
-                answers_lookups: true,
+                serves_lookups: true,
                 ..
             }
         )
@@ -89,8 +89,8 @@ impl Source {
             Source::Url(endpoint) => endpoint.get(account).await?,
             Source::Servers {
                 timeout,
-                answers_lookups,
-            } => peers.fetch(account, *timeout, *answers_lookups).await?,
+                serves_lookups,
+            } => peers.fetch(account, *timeout, *serves_lookups).await?,
         };
         Ok(std::str::from_utf8(&jwt)?.to_owned())
     }
@@ -149,7 +149,7 @@ impl Peers {
         &self,
         account: &str,
         timeout: Duration,
-        answers_itself: bool,
+        responds_itself: bool,
     ) -> anyhow::Result<Bytes> {
         let (hub, system_account) = self
             .attached()
@@ -168,7 +168,7 @@ impl Peers {
         let subscribers = matches.plain().count() + matches.queues().count();
         // One of the subscriptions is this server's.
         let has_other_subscriber = subscribers > 1;
-        let own = usize::from(answers_itself);
+        let own = usize::from(responds_itself);
         let expected = own + others.max(usize::from(has_other_subscriber));
         if expected == own {
             bail!("account jwt not found");

@@ -264,7 +264,7 @@ async fn a_lone_server_looks_accounts_up_with_a_system_client() {
 }
 
 #[tokio::test]
-async fn only_a_full_resolver_answers_lookups() {
+async fn only_a_full_resolver_serves_lookups() {
     for kind in [DirectoryKind::Cache, DirectoryKind::Full] {
         let dir = tempfile::tempdir().unwrap();
         let resolver = open(directory(&dir, kind)).await.unwrap();

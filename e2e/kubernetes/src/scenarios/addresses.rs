@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 
 use super::Outcome;
 use crate::lab::{CLUSTER_NAME, Lab, NAMESPACE, USER_NAME};
+use crate::lookup;
 use crate::objects::{LATER, SOON, wait};
 use crate::programs::kubectl;
-use crate::publishing;
 use crate::world::World;
 
 const BROKERS: usize = 3;
@@ -73,8 +73,8 @@ fn listed(cluster: &Value) -> anyhow::Result<BTreeMap<String, String>> {
 
 /// Logs in at this address, and verifies the certificate for it if the brokers use TLS.
 async fn connect(world: &World, address: &str) -> anyhow::Result<async_nats::Client> {
-    let credentials = publishing::credentials(&world.client, NAMESPACE, USER_NAME).await?;
-    let entries = publishing::entries(&world.client, NAMESPACE, USER_NAME).await?;
+    let credentials = lookup::credentials(&world.client, NAMESPACE, USER_NAME).await?;
+    let entries = lookup::entries(&world.client, NAMESPACE, USER_NAME).await?;
     let mut options = ConnectOptions::with_credentials(&credentials)?;
     let mut file = tempfile::NamedTempFile::new()?;
     if let Some(authority) = entries.get("ca.crt") {

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use super::Outcome;
 use crate::controllers::Controllers;
 use crate::endpoint::Endpoint;
+use crate::lookup;
 use crate::objects::{CLUSTER, LATER, Objects, SOON, STREAM, wait};
 use crate::programs::kubectl;
 use crate::publishing::{self, Publishing};
@@ -40,7 +41,7 @@ pub async fn issued_and_renewed(world: &mut World) -> anyhow::Result<Outcome> {
         .ready(LATER, "load")
         .await;
     // A changed name makes cert-manager issue the certificate again.
-    let address = publishing::address(&world.client, NAMESPACE, NAME).await?;
+    let address = lookup::address(&world.client, NAMESPACE, NAME).await?;
     let tls = json!({"dnsNames": [address.to_string()]});
     clusters
         .patch(

@@ -10,8 +10,9 @@ use serde_json::{Value, json};
 use super::Outcome;
 use super::platform::Space;
 use super::zones::create_stream;
+use crate::lookup;
 use crate::objects::{LATER, SOON, wait};
-use crate::publishing::{self, Publishing};
+use crate::publishing::Publishing;
 use crate::world::{BROKERS, World};
 
 const USER: &str = "clerk";
@@ -26,14 +27,14 @@ pub async fn rotated(world: &mut World) -> anyhow::Result<Outcome> {
     clusters.ready(LATER, BROKERS).await;
     let brokers = space.brokers().await?;
     // This machine cannot resolve the Service's name.
-    let address = publishing::address(&world.client, space.name, BROKERS).await?;
+    let address = lookup::address(&world.client, space.name, BROKERS).await?;
     let listeners = json!({"client": {"tls": {"dnsNames": [address]}}});
     space.change(json!({ "listeners": listeners })).await?;
     clusters.ready(LATER, BROKERS).await;
     space.fill(0, 3).await?;
     create_stream(&space, STREAM).await?;
 
-    let credentials = publishing::credentials(&world.client, space.name, USER).await?;
+    let credentials = lookup::credentials(&world.client, space.name, USER).await?;
     let connect = async |authorities: &Path| connect(address, &credentials, authorities).await;
     let files = tempfile::tempdir()?;
     // One client never reads its Secret again; the other sees it change, like a mounted one.
@@ -88,7 +89,7 @@ pub async fn rotated(world: &mut World) -> anyhow::Result<Outcome> {
 /// The `ca.crt` of the User's Secret, once it has so many certificates.
 async fn authorities(space: &Space<'_>, count: usize) -> String {
     wait(LATER, &format!("the Secret has {count} CAs"), async || {
-        let mut entries = publishing::entries(&space.world.client, space.name, USER).await?;
+        let mut entries = lookup::entries(&space.world.client, space.name, USER).await?;
         let bundle = String::from_utf8(entries.remove("ca.crt").context("it has none")?.0)?;
         let found = bundle.matches("BEGIN CERTIFICATE").count();
         ensure!(found == count, "it has {found}");

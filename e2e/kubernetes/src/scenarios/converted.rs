@@ -9,9 +9,9 @@ use async_nats::{ConnectErrorKind, ConnectOptions};
 use serde_json::{Value, json};
 
 use super::Outcome;
+use crate::lookup;
 use crate::objects::{CLUSTER, LATER, Objects, SOON, STREAM, wait};
 use crate::programs::kubectl;
-use crate::publishing;
 use crate::world::World;
 
 const NAMESPACE: &str = "converted";
@@ -55,7 +55,7 @@ pub async fn moved_in(world: &mut World) -> anyhow::Result<Outcome> {
 
     let url = format!(
         "nats://{}:4222",
-        publishing::address(&world.client, NAMESPACE, NAME).await?
+        lookup::address(&world.client, NAMESPACE, NAME).await?
     );
     let login = |password: &str| {
         ConnectOptions::with_user_and_password("app".into(), password.into()).connect(&url)
@@ -106,7 +106,7 @@ pub async fn moved_in(world: &mut World) -> anyhow::Result<Outcome> {
     console.stop().await;
     encrypt(&clusters).await?;
     wait(LATER, "the User's Secret has the CA", async || {
-        let entries = publishing::entries(&world.client, NAMESPACE, "default-app").await?;
+        let entries = lookup::entries(&world.client, NAMESPACE, "default-app").await?;
         entries.get("ca.crt").map(drop).context("not yet")
     })
     .await;

@@ -5,9 +5,9 @@ use serde_json::Value;
 
 use super::Outcome;
 use crate::endpoint::Endpoint;
+use crate::lookup;
 use crate::objects::{ACCOUNT, SOON, USER, wait};
 use crate::programs::kubectl;
-use crate::publishing;
 use crate::world::{Issued, NAMESPACE, World};
 
 const NAME: &str = "courier";
@@ -19,11 +19,11 @@ pub async fn issued(world: &mut World) -> anyhow::Result<Outcome> {
     kubectl(&["apply", "-f", &manifest]).await?;
     world.objects(ACCOUNT).ready(SOON, ACCOUNT_NAME).await;
     world.objects(USER).ready(SOON, NAME).await;
-    let first = publishing::credentials(&world.client, NAMESPACE, NAME).await?;
+    let first = lookup::credentials(&world.client, NAMESPACE, NAME).await?;
     let signing_key = signing_key(&world.objects(ACCOUNT).get(ACCOUNT_NAME).await?)?;
     let end = expires(&world.objects(USER).get(NAME).await?)?;
     let later = wait(SOON, "the credentials are renewed", async || {
-        let now = publishing::credentials(&world.client, NAMESPACE, NAME).await?;
+        let now = lookup::credentials(&world.client, NAMESPACE, NAME).await?;
         ensure!(now != first, "they are the first ones");
         Ok(now)
     });

@@ -13,6 +13,7 @@ use super::mqtt::{self, Device};
 use super::platform::Space;
 use super::zones::create_stream;
 use crate::endpoint::{AUTHORITY, CLIENT_PORT, Endpoint, WEBSOCKET_PORT};
+use crate::lookup;
 use crate::objects::{CLUSTER, LATER, Objects, SOON, USER, condition, wait};
 use crate::publishing::{self, Publishing};
 use crate::world::{BROKERS, World};
@@ -64,14 +65,17 @@ pub async fn on_every_listener(world: &mut World) -> anyhow::Result<Outcome> {
     let (connection, _) = device.open().await;
     connection.disconnect().await;
 
-    let address = publishing::address(&world.client, namespace, BROKERS).await?;
+    let address = lookup::address(&world.client, namespace, BROKERS).await?;
     refuses_plaintext(address, CLIENT_PORT).await?;
-    let answer = answer_to(address, WEBSOCKET_PORT, WEBSOCKET_REQUEST).await?;
-    ensure!(!answer.contains(" 101 "), "WebSocket answers {answer:?}");
-    let answer = answer_to(device.address, mqtt::PORT, device.connect.encode()).await?;
-    ensure!(!answer.starts_with(CONNACK), "MQTT answers {answer:?}");
+    let response = response_to(address, WEBSOCKET_PORT, WEBSOCKET_REQUEST).await?;
+    ensure!(
+        !response.contains(" 101 "),
+        "WebSocket answers {response:?}"
+    );
+    let response = response_to(device.address, mqtt::PORT, device.connect.encode()).await?;
+    ensure!(!response.starts_with(CONNACK), "MQTT answers {response:?}");
     let service = format!("{BROKERS}-leafnode");
-    let address = publishing::address(&world.client, namespace, &service).await?;
+    let address = lookup::address(&world.client, namespace, &service).await?;
     refuses_plaintext(address, LEAFNODE_PORT).await?;
     space.delete().await?;
     Ok(Outcome::Passed(
@@ -157,7 +161,7 @@ pub async fn awaits_approval(world: &World, namespace: &str, user: &str) -> anyh
     clusters.ready(LATER, BROKERS).await;
     let endpoint = Endpoint::of_user(&world.client, namespace, user).await?;
     ensure!(endpoint.authority.is_none(), "the Secret asks for TLS");
-    let credentials = publishing::credentials(&world.client, namespace, user).await?;
+    let credentials = lookup::credentials(&world.client, namespace, user).await?;
     let options = endpoint.options(&credentials)?;
     let connected = options.connect(endpoint.url()).await;
     let client = connected.context("a plaintext client is locked out")?;
@@ -194,7 +198,7 @@ async fn serves_only_tls(space: &Space<'_>, ledger: &Ledger) -> anyhow::Result<S
         refuses_plaintext(address.parse()?, CLIENT_PORT).await?;
     }
     let authority = wait(SOON, "the Secret has the CA", async || {
-        publishing::entry(&space.world.client, space.name, CLIENT, AUTHORITY).await
+        lookup::entry(&space.world.client, space.name, CLIENT, AUTHORITY).await
     })
     .await;
     let context = jetstream::new(connect(space).await);
@@ -209,16 +213,16 @@ async fn refuses_plaintext(address: IpAddr, port: u16) -> anyhow::Result<()> {
     let info: Value = serde_json::from_str(greeting.trim_start_matches("INFO "))?;
     ensure!(info["tls_required"] == true, "port {port} sends {info}");
     connection.try_send("CONNECT {}\r\nPING\r\n").await?;
-    let answer = connection.rest().await;
+    let response = connection.rest().await;
     ensure!(
-        !answer.contains("PONG") && !answer.contains("Authorization"),
-        "port {port} answers {answer:?}"
+        !response.contains("PONG") && !response.contains("Authorization"),
+        "port {port} answers {response:?}"
     );
     Ok(())
 }
 
 /// All that a listener sends after a plaintext request, until it closes the connection.
-async fn answer_to(
+async fn response_to(
     address: IpAddr,
     port: u16,
     request: impl AsRef<[u8]>,

@@ -9,11 +9,12 @@ use serde_json::{Value, json};
 use super::Outcome;
 use crate::controllers::Controllers;
 use crate::endpoint::Endpoint;
+use crate::lookup;
 use crate::objects::{
     ACCOUNT, CLUSTER, CONSUMER, KUSTOMIZATION, KV_BUCKET, LATER, Objects, SOON, condition, wait,
 };
 use crate::programs::{kubectl, run};
-use crate::publishing::{self, Publishing};
+use crate::publishing::Publishing;
 use crate::world::World;
 
 const INVOICES: &str = "---
@@ -155,7 +156,7 @@ pub async fn life_of_a_repository(world: &mut World) -> anyhow::Result<Outcome> 
     };
     // Flux has waited for everything, so nothing else needs to.
     let endpoint = Endpoint::of_user(&world.client, "shop", "clerk").await?;
-    let credentials = publishing::credentials(&world.client, "shop", "clerk").await?;
+    let credentials = lookup::credentials(&world.client, "shop", "clerk").await?;
     let options = endpoint.options(&credentials)?;
     let client = options.connect(endpoint.url()).await?;
     let context = jetstream::new(client.clone());

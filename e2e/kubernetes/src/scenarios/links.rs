@@ -12,6 +12,7 @@ use super::Outcome;
 use super::default_tls::is_encrypted;
 use super::site::Site;
 use crate::endpoint::{AUTHORITY, Endpoint};
+use crate::lookup;
 use crate::objects::{CLUSTER, LATER, SOON, STREAM, USER, wait};
 use crate::publishing;
 use crate::world::{World, identities};
@@ -181,7 +182,7 @@ impl Site<'_> {
     /// The Secret of a User of east lacks the URL of west, but its CA verifies both.
     async fn connect_to_west(&self, user: &str) -> anyhow::Result<async_nats::Client> {
         let client = &self.world.client;
-        let authority = publishing::entry(client, self.namespace, user, AUTHORITY).await?;
+        let authority = lookup::entry(client, self.namespace, user, AUTHORITY).await?;
         let host = format!("west.{}.svc", self.namespace);
         let west = Endpoint::new(client, &host, Some(authority.as_str())).await?;
         let connecting =

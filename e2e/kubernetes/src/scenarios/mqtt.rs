@@ -15,8 +15,8 @@ use tokio_rustls::TlsConnector;
 
 use super::Outcome;
 use super::site::Site;
+use crate::lookup;
 use crate::objects::{ACCOUNT, CLUSTER, LATER, SOON, STREAM, USER, wait};
-use crate::publishing;
 use crate::world::{World, identities};
 
 const NAMESPACE: &str = "devices";
@@ -150,10 +150,10 @@ impl Device {
         cluster: &str,
         user: &str,
     ) -> anyhow::Result<Device> {
-        let entries = publishing::entries(&world.client, namespace, user).await?;
-        let text = |key: &str| publishing::text(&entries, key);
+        let entries = lookup::entries(&world.client, namespace, user).await?;
+        let text = |key: &str| lookup::text(&entries, key);
         let service = format!("{cluster}-mqtt");
-        let address = publishing::address(&world.client, namespace, &service).await?;
+        let address = lookup::address(&world.client, namespace, &service).await?;
         let host = format!("{service}.{namespace}.svc");
         ensure!(text("mqtt-url")? == format!("mqtts://{host}:{PORT}"));
         let mut roots = RootCertStore::empty();

@@ -11,6 +11,7 @@ use super::Outcome;
 use super::default_tls::awaits_approval;
 use super::install::{STREAM_NAME, SUBJECT, helm_install, helm_install_chart};
 use super::routes::{CONDITION, open_brokers};
+use crate::lookup;
 use crate::objects::{CLUSTER, LATER, Objects, SOON, STREAM, USER, wait};
 use crate::programs::{helm, kubectl};
 use crate::publishing::{self, Publishing};
@@ -131,7 +132,7 @@ impl<'a> Site<'a> {
             world,
             namespace,
             clusters: objects(CLUSTER),
-            credentials: publishing::credentials(&world.client, namespace, CLIENT).await?,
+            credentials: lookup::credentials(&world.client, namespace, CLIENT).await?,
             publishing: Publishing::start(client, STREAM_NAME, SUBJECT).await?,
         })
     }
@@ -194,7 +195,7 @@ impl<'a> Site<'a> {
         Objects::new(client, USER, self.namespace)
             .ready(SOON, CLIENT)
             .await;
-        let address = publishing::address(client, self.namespace, BROKERS).await?;
+        let address = lookup::address(client, self.namespace, BROKERS).await?;
         let options = async_nats::ConnectOptions::with_credentials(&self.credentials)?;
         let connected = options.connect(format!("nats://{address}:4222")).await;
         connected.context("credentials of the release")?;

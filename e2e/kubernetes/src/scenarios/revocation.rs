@@ -6,8 +6,8 @@ use serde_json::json;
 use super::Outcome;
 use super::install::helm_install;
 use crate::endpoint::Endpoint;
+use crate::lookup;
 use crate::objects::{ACCOUNT, CLUSTER, LATER, SOON, USER, wait};
-use crate::publishing;
 use crate::tenant::{Session, Tenant};
 use crate::world::World;
 
@@ -126,7 +126,7 @@ pub async fn brokers_down(world: &mut World) -> anyhow::Result<Outcome> {
         .await?;
     users.ready(SOON, NAME).await;
     let endpoint = Endpoint::of_user(&world.client, tenant.namespace, NAME).await?;
-    let credentials = publishing::credentials(&world.client, tenant.namespace, NAME).await?;
+    let credentials = lookup::credentials(&world.client, tenant.namespace, NAME).await?;
     let open = async || Session::open(endpoint.clone(), credentials.clone()).await;
     let old = wait(SOON, "the User connects", open).await;
     clusters

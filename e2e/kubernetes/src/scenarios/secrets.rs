@@ -4,9 +4,9 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 
 use super::Outcome;
+use crate::lookup::credentials;
 use crate::objects::{SOON, USER, condition_of};
 use crate::programs::kubectl;
-use crate::publishing::credentials;
 use crate::world::{NAMESPACE, World};
 
 const NAME: &str = "clerk";

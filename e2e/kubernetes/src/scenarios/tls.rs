@@ -15,6 +15,7 @@ use serde_json::json;
 use super::Outcome;
 use super::install::helm_install;
 use crate::endpoint::Endpoint;
+use crate::lookup;
 use crate::objects::{ACCOUNT, BACKUP, CLUSTER, LATER, Objects, SOON, USER, wait};
 use crate::place::Place;
 use crate::programs::kubectl;
@@ -61,7 +62,7 @@ pub async fn renewed(world: &mut World) -> anyhow::Result<Outcome> {
         "a certificate of other names was accepted"
     );
 
-    let address = publishing::address(&world.client, NAMESPACE, CLUSTER_NAME).await?;
+    let address = lookup::address(&world.client, NAMESPACE, CLUSTER_NAME).await?;
     // Nobody renewed it in time.
     hold(world, &authority, authority.certificate(Some(address), -1)?).await?;
     says("Stalled", "CertificateExpired").await;

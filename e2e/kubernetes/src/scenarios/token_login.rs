@@ -13,9 +13,9 @@ use serde_json::json;
 use tokio::net::TcpStream;
 
 use super::Outcome;
+use crate::lookup;
 use crate::objects::{CLUSTER, LATER, Objects, SOON, USER, wait};
 use crate::programs::{kubectl, run};
-use crate::publishing;
 use crate::world::{RELEASE, SYSTEM, World, identities, node_of};
 
 const NAMESPACE: &str = "tokens";
@@ -49,7 +49,7 @@ pub async fn rotated(world: &mut World) -> anyhow::Result<Outcome> {
         .await;
     let audience = users.get(NAME).await?["status"]["audience"].take();
     ensure!(audience == AUDIENCE, "the User's audience is {audience}");
-    let secret = publishing::entries(&world.client, NAMESPACE, NAME).await?;
+    let secret = lookup::entries(&world.client, NAMESPACE, NAME).await?;
     ensure!(
         secret.contains_key("url") && !secret.contains_key("user.creds"),
         "the User's Secret has {:?}",
@@ -194,18 +194,7 @@ pub async fn rotated(world: &mut World) -> anyhow::Result<Outcome> {
         identities(&now) == identities(&pods),
         "the broker was replaced"
     );
-    let log = kubectl(&["-n", NAMESPACE, "logs", "main-0"]).await?;
-    for reason in [
-        "is not accepted for this issuer",
-        "has no key",
-        "no user matches",
-    ] {
-        ensure!(log.contains(reason), "the log lacks {reason:?}");
-    }
-    for token in [first, second, of_rival, misdirected, of_old_key, of_new_key] {
-        let signature = token.rsplit('.').next().unwrap_or_default();
-        ensure!(!log.contains(signature), "a token is in the log");
-    }
+    check_log(&[first, second, of_rival, misdirected, of_old_key, of_new_key]).await?;
     kubectl(&["delete", "namespace", RIVAL, NAMESPACE, "--wait=false"]).await?;
     Ok(Outcome::Passed(
         "a projected token logs in over NATS and MQTT, also without operator and API server; a connection outlasts a new signing \
@@ -313,5 +302,22 @@ async fn scale_operator(world: &World, replicas: usize) -> anyhow::Result<()> {
         Ok(())
     })
     .await;
+    Ok(())
+}
+
+/// The log explains each refusal, and holds none of the tokens.
+async fn check_log(tokens: &[String]) -> anyhow::Result<()> {
+    let log = kubectl(&["-n", NAMESPACE, "logs", "main-0"]).await?;
+    for reason in [
+        "is not accepted for this issuer",
+        "has no key",
+        "no user matches",
+    ] {
+        ensure!(log.contains(reason), "the log lacks {reason:?}");
+    }
+    for token in tokens {
+        let signature = token.rsplit('.').next().unwrap_or_default();
+        ensure!(!log.contains(signature), "a token is in the log");
+    }
     Ok(())
 }

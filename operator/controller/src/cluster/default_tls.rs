@@ -29,7 +29,7 @@ pub fn complete(cluster: &Cluster, found: &Found) -> Cluster {
     };
     let mut completed = cluster.clone();
     for listener in without_tls(&cluster.spec) {
-        if !listener.asks_for_plaintext(&cluster.spec) && !waiting.contains(&listener) {
+        if !listener.requests_plaintext(&cluster.spec) && !waiting.contains(&listener) {
             listener.manage(&mut completed.spec);
         }
     }
@@ -81,7 +81,7 @@ fn names(listeners: &[Listener]) -> Vec<&'static str> {
 pub fn condition(cluster: &Cluster, served: &ClusterSpec, observed: &Observed) -> ConditionState {
     let (requested, unasked): (Vec<_>, Vec<_>) = without_tls(served)
         .into_iter()
-        .partition(|listener| listener.asks_for_plaintext(served));
+        .partition(|listener| listener.requests_plaintext(served));
     let lags = |listener: &Listener| {
         let mut reports = observed.servers.values();
         listener.has_tls(served) && reports.any(|it| !it.certificate_ends.contains_key(listener))

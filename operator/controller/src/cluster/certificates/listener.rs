@@ -89,7 +89,7 @@ impl Listener {
         self.plaintext(spec).is_some()
     }
 
-    pub fn asks_for_plaintext(self, spec: &ClusterSpec) -> bool {
+    pub fn requests_plaintext(self, spec: &ClusterSpec) -> bool {
         self.plaintext(spec) == Some(true)
     }
 
