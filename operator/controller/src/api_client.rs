@@ -18,7 +18,7 @@ pub use secret_cache::SecretCache;
 use secret_cache::{Name, Reply};
 
 /// The timeout for a whole response, or for the headers of a watch. kube has no request timeout, and only ends idle watches.
-const TIMEOUT: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Wraps a client. `requests` counts the requests that reach the API server.
 pub fn wrap(inner: Client, secrets: Arc<SecretCache>, requests: IntCounterVec) -> Client {

@@ -16,7 +16,7 @@ use kube::runtime::{Controller, controller};
 use kube::{Resource, ResourceExt};
 use serde::de::DeserializeOwned;
 
-use crate::backoff::Failures;
+use crate::backoff::{Failures, WatchPauses};
 use crate::context::Context;
 use crate::explain::chain;
 use crate::stop::Stop;
@@ -67,6 +67,7 @@ pub async fn drive<K: Driven, E, F>(
     let backoff = Arc::new(Failures::default());
     let requests = controller
         .with_config(controller::Config::default().debounce(DEBOUNCE))
+        .trigger_backoff(WatchPauses::default())
         .graceful_shutdown_on(stop.wait())
         .run(
             |_, _| ready(Ok::<_, Infallible>(controller::Action::await_change())),

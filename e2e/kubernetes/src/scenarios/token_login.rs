@@ -189,6 +189,11 @@ pub async fn rotated(world: &mut World) -> anyhow::Result<Outcome> {
         "the deleted User is accepted"
     );
 
+    // The API server has restarted twice, which failed each of the operator's watches.
+    let change = json!({"spec": {"limits": {"maxConnections": 999}}});
+    clusters.patch(CLUSTER_NAME, change).await?;
+    clusters.ready(SOON, CLUSTER_NAME).await;
+
     let now = world.brokers_of(NAMESPACE, CLUSTER_NAME).await?;
     ensure!(
         identities(&now) == identities(&pods),
