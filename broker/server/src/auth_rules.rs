@@ -258,6 +258,7 @@ pub fn permissions(configured: &options::Permissions) -> Permissions {
         subscribe: subjects(&configured.subscribe),
         allow_responses: responses,
         has_private_inboxes: false,
+        is_confined: false,
     })
 }
 

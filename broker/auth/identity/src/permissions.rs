@@ -62,6 +62,10 @@ pub struct PermissionRules {
     /// A subscription receives from an inbox only if it names the inbox's random token, see [`inboxes`].
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_private_inboxes: bool,
+    /// The user may not reach other subjects indirectly: by a reply subject, a deliver subject, a header, or a listing
+    /// of keys.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_confined: bool,
 }
 
 impl PermissionRules {

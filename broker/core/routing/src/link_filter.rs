@@ -106,6 +106,7 @@ mod tests {
                 subscribe: rules("down.>", "down.secret"),
                 allow_responses: None,
                 has_private_inboxes: false,
+                is_confined: false,
             }),
             blocked: vec!["$JS.API.>"],
             inbound_only: Vec::new(),

@@ -98,6 +98,7 @@ mod tests {
                 expires_ns: 5,
             }),
             has_private_inboxes: false,
+            is_confined: false,
         };
         let actual = serde_json::to_value(permissions(&rules)).unwrap();
         let expected = serde_json::json!({

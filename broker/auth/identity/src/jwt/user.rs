@@ -34,6 +34,8 @@ pub struct UserLimits {
     pub subscribe: Permission,
     #[serde(rename = "resp")]
     pub responses: Option<ResponsePermission>,
+    /// See [`PermissionRules::is_confined`]. An extension, which nats-server ignores.
+    pub confined: bool,
     /// Networks the user may connect from, such as `10.0.0.0/8`; empty is everywhere.
     #[serde(deserialize_with = "list_or_commas")]
     pub src: Vec<String>,
@@ -113,6 +115,7 @@ impl UserLimits {
                 expires_ns: responses.ttl,
             }),
             has_private_inboxes: false,
+            is_confined: self.confined,
         };
         (rules != PermissionRules::default()).then_some(rules)
     }

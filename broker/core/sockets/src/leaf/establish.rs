@@ -167,6 +167,7 @@ impl LeafSession {
                 ),
                 allow_responses: None,
                 has_private_inboxes: false,
+                is_confined: false,
             },
         };
         self.connection.set_deadline_ms(u64::MAX);

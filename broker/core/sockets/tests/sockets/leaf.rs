@@ -318,6 +318,7 @@ async fn a_leafnode_reaches_only_what_its_user_may() {
         subscribe: only("down.>"),
         allow_responses: None,
         has_private_inboxes: false,
+        is_confined: false,
     };
     let hub = Server::with(
         options("HUB"),

@@ -18,6 +18,7 @@ fn rules(publish: SubjectRules, subscribe: SubjectRules) -> PermissionRules {
         subscribe,
         allow_responses: None,
         has_private_inboxes: false,
+        is_confined: false,
     }
 }
 

@@ -372,6 +372,7 @@ async fn permissions_keep_subjects_from_crossing() {
             },
             allow_responses: None,
             has_private_inboxes: false,
+            is_confined: false,
         })
     };
     let guarded = |permissions| sockets::ClusterOptions {

@@ -320,6 +320,7 @@ fn scoped_keys_decide_for_their_users() {
         },
         allow_responses: None,
         has_private_inboxes: false,
+        is_confined: false,
     };
     assert_eq!(rules, expected);
     let mut greedy = user;
