@@ -9,6 +9,7 @@ mod chart;
 mod cloned_store;
 mod compatibility;
 mod console;
+mod consumer_owners;
 mod consumers;
 mod convergence;
 mod convert;

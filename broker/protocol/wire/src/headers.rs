@@ -11,6 +11,9 @@ pub const VERSION: &[u8] = b"NATS/1.0";
 /// The header that tells a service, and a stream, of another account who asks. Streams do not store it.
 pub const REQUEST_INFO: &str = "Nats-Request-Info";
 
+/// Limits a request to create, describe or delete a consumer to the consumers that this user created.
+pub const CONSUMER_OWNER: &str = "Weir-Consumer-Owner";
+
 /// How the reply subject of a request begins once it has crossed a service import.
 pub const SERVICE_REPLY: &str = "_R_.";
 

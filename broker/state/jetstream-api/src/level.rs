@@ -17,6 +17,8 @@ const SERVER_VERSION: &str = "_nats.ver";
 pub const SERVER_LEVEL: &str = "_nats.level";
 /// Marks the consumer of a mirror or source of this JetStream system. It is never shown, and no client or backup sets it.
 pub const LOCAL_READER: &str = "_nats.weir.local";
+/// The confined user who created a consumer. It is never shown, and a client's own value is discarded.
+pub const OWNER: &str = "_nats.weir.owner";
 
 /// Sets the required API level, and removes the server's version and level if the client sent them back.
 pub fn stamp(metadata: &mut BTreeMap<String, String>, needed: u32) {
@@ -37,6 +39,7 @@ pub fn forget_base_level(metadata: &mut BTreeMap<String, String>) {
 /// Adds this server's metadata, as shown in responses.
 pub fn add_server(metadata: &mut BTreeMap<String, String>) {
     metadata.remove(LOCAL_READER);
+    metadata.remove(OWNER);
     metadata.insert(SERVER_LEVEL.to_owned(), API_LEVEL.to_string());
     metadata.insert(SERVER_VERSION.to_owned(), VERSION.to_owned());
 }

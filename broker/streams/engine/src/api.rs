@@ -23,6 +23,7 @@ mod missing;
 mod moves;
 mod mqtt_sessions;
 mod offline;
+mod owners;
 pub(crate) mod readers;
 mod replacement;
 mod scratch;

@@ -23,7 +23,7 @@ use replicas::random::Random;
 use replicas::replica::{Replica, advisory};
 
 use super::consumer_info::describe;
-use super::{Handled, Infos, Job, Outcome, account, dead_letters, offline, readers};
+use super::{Handled, Infos, Job, Outcome, account, dead_letters, offline, owners, readers};
 
 /// Letters of a name that the server chooses.
 const NAME_ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
@@ -68,6 +68,7 @@ impl ConsumerRequests {
         let lock = ConsumerLock::acquire(local, &body.config.name)
             .await
             .ok_or(Outcome::Leaderless)?;
+        owners::claim(&local.replica, job, &mut body.config)?;
         let (replica, name) = (&local.replica, body.config.name.clone());
         match prepare(&self.env, &self.accounts, replica, body, &lock)? {
             Prepared::Unchanged => advisory::consumer_still_paused(replica, &name),
@@ -128,6 +129,7 @@ impl ConsumerRequests {
     }
 
     pub(crate) fn info(&self, local: &LocalStream, job: &Job, request: &ApiRequest<'_>) -> Handled {
+        owners::check(&local.replica, job, request.consumer)?;
         if !jetstream::json::says_nothing(&job.payload) {
             return self.info_with_unacked(local, job, request.consumer);
         }
@@ -437,6 +439,7 @@ pub(crate) async fn delete(
         return Err(ApiError::NOT_EMPTY_REQUEST.into());
     }
     let name = request.consumer.to_owned();
+    owners::check(&local.replica, job, &name)?;
     dead_letters::check_deletion(local, &name).await?;
     let action = Action::DeleteConsumer { name };
     local.replica.execute(job.id(), action).await??;
