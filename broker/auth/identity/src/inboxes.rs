@@ -43,7 +43,7 @@ pub fn all() -> impl Iterator<Item = &'static str> {
 
 /// Whether a subject or filter matches nothing but inboxes.
 #[inline]
-pub(crate) fn contain(subject: &[u8]) -> bool {
+pub fn contain(subject: &[u8]) -> bool {
     subject.starts_with(COMMON_PREFIX.as_bytes())
         && all().any(|inboxes| subject::is_subset(subject, inboxes.as_bytes()))
 }

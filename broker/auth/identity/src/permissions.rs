@@ -223,6 +223,36 @@ impl Permissions {
             && !compiled.publish_deny.has_interest(subject)
     }
 
+    /// See [`PermissionRules::is_confined`].
+    #[inline]
+    pub fn is_confined(&self) -> bool {
+        self.rules().is_some_and(|rules| rules.is_confined)
+    }
+
+    /// Whether one allow entry covers every subject that this filter matches, and none of them is denied.
+    pub fn can_publish_all(&self, filter: &[u8]) -> bool {
+        let Some(rules) = self.rules() else {
+            return true;
+        };
+        let covers =
+            |entry: &String| is_subject(entry) && subject::is_subset(filter, entry.as_bytes());
+        let overlaps = |entry: &String| subject::overlaps(filter, entry.as_bytes());
+        let allow = rules.publish.allow.as_ref();
+        subject::is_valid_subscribe(filter)
+            && allow.is_none_or(|allow| allow.iter().any(covers))
+            && !rules.publish.deny.iter().any(overlaps)
+    }
+
+    /// Whether an allow entry for publishing matches this subject without a wildcard for its last token.
+    pub fn names_last_token(&self, subject: &[u8]) -> bool {
+        let names = |entry: &String| {
+            !matches!(entry.rsplit('.').next(), Some("*" | ">"))
+                && subject::matches(entry.as_bytes(), subject)
+        };
+        let allow = self.rules().and_then(|rules| rules.publish.allow.as_ref());
+        allow.is_some_and(|allow| allow.iter().any(names))
+    }
+
     /// Whether this subscription may be made. One that is wider than a deny may, and `a.>` where `a.*` is allowed, as
     /// in nats-server; its deliveries are then filtered, see [`Permissions::filters_delivery`].
     pub fn can_subscribe(&self, subject: &[u8], queue: Option<&[u8]>) -> bool {

@@ -4,6 +4,7 @@
 //! are private to this crate, and its three callers all authorize first: [`Sender`] for clients and devices,
 //! [`Inbound`](crate::link::inbound::Inbound) for links, and [`Publisher`](crate::publisher::Publisher) for the server.
 
+mod confinement;
 mod reads;
 mod sender;
 mod throttle;
@@ -11,7 +12,12 @@ mod throttle;
 use identity::Permissions;
 use wire::headers::SERVICE_REPLY;
 
-pub use self::{sender::Sender, throttle::Throttle};
+pub(crate) use self::confinement::with_owner;
+pub use self::{
+    confinement::{Breach, Reach},
+    sender::Sender,
+    throttle::Throttle,
+};
 use crate::{
     link_codec,
     model::{connection::Connection, link::Link},
@@ -34,7 +40,7 @@ pub enum Principal<'a> {
     Server,
 }
 
-/// The subjects of a message.
+/// The parts of a message that name subjects.
 #[derive(Clone, Copy)]
 pub struct Envelope<'a> {
     /// For a user, after mappings. For a link, as it was sent but without a gateway prefix.
@@ -42,6 +48,25 @@ pub struct Envelope<'a> {
     pub reply: Option<&'a [u8]>,
     /// The stored subject of a consumer's delivery.
     pub shown: Option<&'a [u8]>,
+    /// The header block. Only a confined user's is read.
+    pub headers: &'a [u8],
+    /// `None` if the caller cannot show it, or does not apply the [`Reach`]. A confined user's API requests are then
+    /// refused.
+    pub payload: Option<&'a [u8]>,
+}
+
+impl<'a> Envelope<'a> {
+    /// For a message of which only the subjects are known.
+    #[inline(always)]
+    pub fn of_subjects(subject: &'a [u8], reply: Option<&'a [u8]>) -> Envelope<'a> {
+        Envelope {
+            subject,
+            reply,
+            shown: None,
+            headers: b"",
+            payload: None,
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,6 +77,8 @@ pub enum Refusal {
     Reply(Vec<u8>),
     /// A link sent a message that its filter blocks. The peer may be configured correctly, so it gets no error.
     Filtered,
+    /// A confined user's message would reach beyond its permissions. Holds the subject, or the reply subject at fault.
+    Confined(Vec<u8>, Breach),
 }
 
 impl Refusal {
@@ -59,18 +86,44 @@ impl Refusal {
     pub fn error(&self) -> Option<wire::Error> {
         let text = |subject| String::from_utf8_lossy(subject).into_owned();
         match self {
-            Refusal::Subject(subject) => Some(wire::Error::PublishDenied {
-                subject: text(subject),
-            }),
-            Refusal::Reply(reply) => Some(wire::Error::ReplyDenied { reply: text(reply) }),
+            Refusal::Reply(reply) | Refusal::Confined(reply, Breach::Reply) => {
+                Some(wire::Error::ReplyDenied { reply: text(reply) })
+            }
+            Refusal::Subject(subject) | Refusal::Confined(subject, _) => {
+                Some(wire::Error::PublishDenied {
+                    subject: text(subject),
+                })
+            }
             Refusal::Filtered => None,
+        }
+    }
+
+    /// The reason for the log, if the error does not show it.
+    pub fn breach(&self) -> Option<Breach> {
+        match self {
+            Refusal::Confined(_, breach) => Some(*breach),
+            _ => None,
         }
     }
 }
 
 /// Checks whether a principal may publish a message. Consumes a response grant if no other permission allows it.
 #[inline(always)]
-pub fn authorize(principal: Principal<'_>, envelope: Envelope<'_>) -> Result<(), Refusal> {
+pub fn authorize(principal: Principal<'_>, envelope: Envelope<'_>) -> Result<Reach, Refusal> {
+    authorize_subjects(principal, envelope)?;
+    let permissions = match principal {
+        Principal::User { permissions, .. } => permissions,
+        Principal::Link(link) => &link.filter.permissions,
+        Principal::Deferred | Principal::Server => return Ok(Reach::Named),
+    };
+    match permissions.is_confined() {
+        true => confinement::check(permissions, envelope),
+        false => Ok(Reach::Named),
+    }
+}
+
+#[inline(always)]
+fn authorize_subjects(principal: Principal<'_>, envelope: Envelope<'_>) -> Result<(), Refusal> {
     let subject = envelope.subject;
     let is_allowed = match principal {
         Principal::Server => return Ok(()),

@@ -119,11 +119,10 @@ impl<'a> Publisher<'a> {
             return false;
         };
         let (shown, reply) = (Escaped::new(publish.shown), Escaped::new(publish.reply));
-        let envelope = Envelope {
-            subject: publish.subject,
-            reply: Some(publish.reply).filter(|reply| !reply.is_empty()),
-            shown: None,
-        };
+        let envelope = Envelope::of_subjects(
+            publish.subject,
+            Some(publish.reply).filter(|reply| !reply.is_empty()),
+        );
         if authorize(self.principal, envelope).is_err() {
             return false;
         }

@@ -112,7 +112,7 @@ impl Host for Edge {
     fn map(&self, _: &[u8]) -> Option<Vec<u8>> {
         None
     }
-    fn may_publish(&mut self, _: &[u8], _: &[u8]) -> bool {
+    fn may_publish(&mut self, _: &[u8], _: &[u8], _: impl FnOnce() -> Vec<u8>) -> bool {
         true
     }
     fn may_subscribe(&mut self, _: &Filter) -> bool {

@@ -71,7 +71,13 @@ pub trait Host {
     fn admits_subscription(&self, is_at_limit: bool) -> bool;
     /// The subject that an account mapping puts in place of this one.
     fn map(&self, subject: &[u8]) -> Option<Vec<u8>>;
-    fn may_publish(&mut self, subject: &[u8], reply: &[u8]) -> bool;
+    /// `headers` builds the header block, which only the rules of some users need.
+    fn may_publish(
+        &mut self,
+        subject: &[u8],
+        reply: &[u8],
+        headers: impl FnOnce() -> Vec<u8>,
+    ) -> bool;
     fn may_subscribe(&mut self, filter: &Filter) -> bool;
     fn may_receive(&self, subject: &[u8]) -> bool;
     /// The user's name, if every broker of the store finds it in its configuration.
@@ -178,6 +184,8 @@ pub struct Machine {
     /// Until CONNACK.
     assigned_id: Box<str>,
     will_subject: Option<Box<[u8]>>,
+    /// The will's reply subject; empty if it has none.
+    will_reply: Box<[u8]>,
     /// The time of CONNACK, until the first publish to the topic of the will.
     accepted_ms: Option<u64>,
     /// From CONNACK on.
@@ -224,6 +232,7 @@ impl Machine {
             expiry_seconds: 0,
             assigned_id: Box::default(),
             will_subject: None,
+            will_reply: Box::default(),
             accepted_ms: None,
             store: None,
             aliases: Vec::new(),
@@ -343,7 +352,7 @@ impl Machine {
     /// The user's permissions have changed: a will and subscriptions that they forbid are removed.
     pub fn recheck(&mut self, host: &mut impl Host) {
         let will = self.will_subject.as_deref();
-        if will.is_some_and(|subject| !host.may_publish(subject, b"")) {
+        if will.is_some_and(|subject| !host.may_publish(subject, &self.will_reply, Vec::new)) {
             self.drop_will(host);
         }
         self.recheck_subscriptions(host);

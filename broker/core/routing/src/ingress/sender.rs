@@ -6,7 +6,7 @@ use identity::{Login, Permissions};
 use subject::MatchCache;
 use wire::{Field, client::Publish};
 
-use super::{Envelope, Principal, Refusal, Throttle, authorize, reads::Reads};
+use super::{Envelope, Principal, Reach, Refusal, Throttle, authorize, reads::Reads, with_owner};
 use crate::{
     deliver::{self, MaybeTrace, NoTrace},
     model::{
@@ -113,19 +113,19 @@ impl Sender {
     /// For a subject that is mapped already.
     #[inline(always)]
     pub fn authorize(&self, subject: &[u8], reply: Option<&[u8]>) -> Result<(), Refusal> {
+        self.authorize_envelope(Envelope::of_subjects(subject, reply))?;
+        Ok(())
+    }
+
+    /// The same for a message of which more is known.
+    #[inline(always)]
+    pub fn authorize_envelope(&self, envelope: Envelope<'_>) -> Result<Reach, Refusal> {
         let principal = Principal::User {
             connection: &self.connection,
             permissions: &self.permissions,
             is_in_system_account: self.is_in_system_account,
         };
-        authorize(
-            principal,
-            Envelope {
-                subject,
-                reply,
-                shown: None,
-            },
-        )
+        authorize(principal, envelope)
     }
 
     /// The message as routing sees it.
@@ -158,10 +158,19 @@ impl Sender {
             true => account.mapped(&publish.subject),
             false => None,
         };
-        self.authorize(mapped.as_deref().unwrap_or(&publish.subject), reply)?;
+        let subject = mapped.as_deref().unwrap_or(&publish.subject);
+        let reach = self.authorize_envelope(Envelope {
+            headers: publish.headers(),
+            payload: publish.message.get(publish.header_len..),
+            ..Envelope::of_subjects(subject, reply)
+        })?;
         self.reads.note(account, publish);
         accepted();
         let message = message(account, &self.connection, publish);
+        if reach == Reach::OwnConsumers {
+            deliver_with_owner(&self.connection, &message, subject, traced, unanswered);
+            return Ok(());
+        }
         if let Some(mapped) = &mapped {
             deliver_mapped(&message, mapped, traced, unanswered);
             return Ok(());
@@ -185,11 +194,7 @@ impl Sender {
     #[inline]
     pub fn publish_deferred(&mut self, publish: &Publish<'_>) -> bool {
         let (account, subject) = (&self.account, publish.subject.as_bytes());
-        let envelope = Envelope {
-            subject,
-            reply: publish.reply.as_deref(),
-            shown: None,
-        };
+        let envelope = Envelope::of_subjects(subject, publish.reply.as_deref());
         if authorize(Principal::Deferred, envelope).is_err() {
             return false;
         }
@@ -243,6 +248,24 @@ fn deliver_direct<F: MaybeTrace>(
     if !deliver::deliver(message, &matches, traced) {
         unanswered(message);
     }
+}
+
+#[cold]
+fn deliver_with_owner<F: MaybeTrace>(
+    connection: &Connection,
+    message: &Message<'_>,
+    subject: &[u8],
+    traced: F,
+    unanswered: impl FnOnce(&Message<'_>),
+) {
+    let (headers, payload) = message.body.split_at(message.header_len);
+    let (header_len, body) = with_owner(connection, headers, payload);
+    let message = Message {
+        header_len,
+        body: &body,
+        ..*message
+    };
+    deliver_mapped(&message, subject, traced, unanswered);
 }
 
 #[cold]

@@ -8,7 +8,7 @@ use wire::{Field, headers, route};
 use crate::{
     batch::link_traffic::{self, Direction},
     deliver::{self, NoTrace},
-    ingress::{Envelope, Principal, Refusal, authorize},
+    ingress::{Envelope, Principal, Reach, Refusal, authorize, with_owner},
     link_codec::{self, mqtt},
     model::{
         account::Account,
@@ -98,8 +98,10 @@ impl Inbound {
             subject: plain_subject,
             reply: fields.reply.as_deref(),
             shown: fields.shown.as_deref(),
+            headers: received.headers(),
+            payload: Some(received.payload()),
         };
-        authorize(Principal::Link(link), envelope)?;
+        let reach = authorize(Principal::Link(link), envelope)?;
         // Ignore the prefix from an untrusted link, because a spoke could use it to divert any subject.
         let reply_prefix = fields.reply_prefix.filter(|_| link.is_trusted());
         if let Some(reply) = fields.reply.as_deref() {
@@ -122,10 +124,17 @@ impl Inbound {
             passes: fields.passes,
             uses_imports: link.kind.is_ingress() && is_chosen,
         };
-        let attributed = match mqtt::is_request(link, plain_subject) {
+        let mut attributed = match mqtt::is_request(link, plain_subject) {
             true => mqtt::restrict_inbound(link, received),
             false => attribute_to_spoke(link, account, received, fields.reply),
         };
+        if reach == Reach::OwnConsumers {
+            let block = match &attributed {
+                Some((header_len, body)) => &body[..*header_len],
+                None => received.headers(),
+            };
+            attributed = Some(with_owner(&link.connection, block, received.payload()));
+        }
         let (header_len, body) = match &attributed {
             Some((header_len, body)) => (*header_len, &body[..]),
             None => (received.header_len, received.message),
@@ -251,11 +260,7 @@ fn deliver_traced(
                 && (link.is_trusted()
                     || authorize(
                         Principal::Link(link),
-                        Envelope {
-                            subject: destination,
-                            reply: None,
-                            shown: None,
-                        },
+                        Envelope::of_subjects(destination, None),
                     )
                     .is_ok())
     };

@@ -23,7 +23,7 @@ use super::{
 };
 
 /// The value of [`DESTINATION`] that disables tracing on every server. No subject has a space.
-const DISABLED: &str = "trace disabled";
+pub(crate) const DISABLED: &str = "trace disabled";
 
 /// The report of a finished trace, and its destination.
 pub struct FinishedTrace {

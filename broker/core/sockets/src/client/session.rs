@@ -310,6 +310,10 @@ impl Session {
     /// Logs an error, and sends it to the client if it has a protocol text.
     fn report_error(&self, error: &Error) {
         self.clients.shared.log_violation(&self.connection, error);
+        self.send_error(error);
+    }
+
+    fn send_error(&self, error: &Error) {
         if let Some(text) = error.text() {
             self.connection
                 .send(SHORT_BYTES + text.len(), |out| encode::err(out, &text));
@@ -400,7 +404,9 @@ impl Session {
         if let Some(trace) = tracer.trace() {
             trace.refused(error.text().unwrap_or_default());
         }
-        self.report_error(&error);
+        let shared = &self.clients.shared;
+        shared.log_refusal(&self.connection, &error, refusal.breach());
+        self.send_error(&error);
     }
 
     fn subscribe(&mut self, subject: &[u8], queue: Option<&[u8]>, sid: &[u8]) -> Result<(), Error> {

@@ -173,6 +173,12 @@ impl LeafSession {
         ) {
             (Err(refusal), Role::Accepted) => {
                 let error = refusal.error();
+                // The leafnode cannot apply these rules to its clients, so one of them must not close the link for all.
+                if let (Some(error), breach @ Some(_)) = (&error, refusal.breach()) {
+                    let shared = &self.leaves.shared;
+                    shared.log_refusal(&self.connection, error, breach);
+                    return Ok(());
+                }
                 if let Some(Error::PublishDenied { subject }) = &error {
                     self.record_error(format!(
                         "Publish Violation on {subject:?} - Check other side configuration"

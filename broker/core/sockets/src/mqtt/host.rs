@@ -14,7 +14,7 @@ use routing::{
     connection::Connection,
     deliver::{Encoded, Encoder, Message},
     delivery::OriginKind,
-    ingress::Sender,
+    ingress::{Envelope, Sender},
     outbound::Outbound,
     subscription::{NewSub, Sub, Target},
 };
@@ -174,7 +174,12 @@ impl Host for BrokerHost {
     }
 
     #[inline]
-    fn may_publish(&mut self, subject: &[u8], reply: &[u8]) -> bool {
+    fn may_publish(
+        &mut self,
+        subject: &[u8],
+        reply: &[u8],
+        headers: impl FnOnce() -> Vec<u8>,
+    ) -> bool {
         let Some(membership) = &self.membership else {
             return false;
         };
@@ -182,10 +187,20 @@ impl Host for BrokerHost {
         if subject.is_empty() {
             return false;
         }
-        match membership.sender.authorize(subject, non_empty(reply)) {
-            Ok(()) => true,
-            Err(refusal) => refusal.error().is_some_and(|error| self.deny(&error)),
+        let sender = &membership.sender;
+        let headers = sender.permissions().is_confined().then(headers);
+        let envelope = Envelope {
+            headers: headers.as_deref().unwrap_or_default(),
+            ..Envelope::of_subjects(subject, non_empty(reply))
+        };
+        let Err(refusal) = sender.authorize_envelope(envelope) else {
+            return true;
+        };
+        if let Some(error) = refusal.error() {
+            let shared = &self.mqtt.shared;
+            shared.log_refusal(&self.connection, &error, refusal.breach());
         }
+        false
     }
 
     fn may_subscribe(&mut self, filter: &Filter) -> bool {

@@ -6,7 +6,7 @@ use std::{
     net::SocketAddr,
 };
 
-use routing::{claimed::Claimed, connection::Connection, protocol_log};
+use routing::{claimed::Claimed, connection::Connection, ingress::Breach, protocol_log};
 use wire::Error;
 
 use super::Shared;
@@ -26,6 +26,17 @@ impl Shared {
     /// Logs a rejected client operation.
     #[cold]
     pub(crate) fn log_violation(&self, connection: &Connection, error: &Error) {
+        self.log_refusal(connection, error, None);
+    }
+
+    /// The same, with the reason if the user's confinement caused it.
+    #[cold]
+    pub(crate) fn log_refusal(
+        &self,
+        connection: &Connection,
+        error: &Error,
+        breach: Option<Breach>,
+    ) {
         // nats-server does not log this either. A bridge causes it on purpose, as a round trip.
         if matches!(error, Error::InvalidSubject) {
             return;
@@ -33,7 +44,10 @@ impl Shared {
         let line = || {
             let label = protocol_log::name(connection);
             let message = text(error, &connection.facts.lock().claimed);
-            format!("{label} - {message}")
+            match breach {
+                Some(breach) => format!("{label} - {message} - Confined user: {breach}"),
+                None => format!("{label} - {message}"),
+            }
         };
         self.router.log_error(line);
         let operation = match error {

@@ -5,6 +5,7 @@ mod backpressure;
 mod client;
 mod close_reasons;
 mod compression;
+mod confined;
 mod fan_out;
 mod gateway;
 mod handlers;

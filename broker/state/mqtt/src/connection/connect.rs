@@ -105,6 +105,9 @@ impl Machine {
             None => None,
         };
         self.will_subject = will.as_ref().map(|will| will.message.subject.into());
+        if let Some(will) = &will {
+            self.will_reply = will.message.reply.into();
+        }
         host.request(&Request::Connect(session::Connect {
             client_id: self.client_id(connect).as_bytes(),
             clean_start: connect.clean_start,

@@ -173,7 +173,12 @@ impl Machine {
         if let Some(mapped) = host.map(&buffers.subject) {
             buffers.subject = mapped;
         }
-        Ok(host.may_publish(&buffers.subject, &buffers.reply))
+        let headers = || {
+            let mut block = Vec::new();
+            properties::to_headers(properties, QoS::AtMostOnce, None, &mut block);
+            block
+        };
+        Ok(host.may_publish(&buffers.subject, &buffers.reply, headers))
     }
 
     /// 3.1.1 has no negative acknowledgement. Like nats-server, this acknowledges rather than have the client retry forever.

@@ -94,7 +94,7 @@ impl Host for Recorder {
         None
     }
 
-    fn may_publish(&mut self, subject: &[u8], _: &[u8]) -> bool {
+    fn may_publish(&mut self, subject: &[u8], _: &[u8], _: impl FnOnce() -> Vec<u8>) -> bool {
         self.allows(subject)
     }
 

@@ -383,6 +383,17 @@ fn default_permissions_are_for_users_without_their_own() {
 }
 
 #[test]
+fn a_token_confines_its_user() {
+    let world = World::new();
+    let mut user = world.user();
+    for is_confined in [false, true] {
+        user.body.limits.confined = is_confined;
+        let permissions = world.login(&user).expect("a login").permissions;
+        assert_eq!(permissions.is_confined(), is_confined);
+    }
+}
+
+#[test]
 fn the_account_makes_inboxes_private_for_tokens_that_are_already_issued() {
     let mut world = World::new();
     world.account.body.default_permissions.subscribe.allow = vec!["_INBOX.>".to_owned()];
@@ -533,6 +544,7 @@ fn a_password_works_only_in_the_account_that_lists_it() {
         limits: UserLimits::unlimited(),
     };
     listed.limits.publish.allow = vec!["up.>".to_owned()];
+    listed.limits.confined = true;
     let list = |world: &mut World, listed: &jwt::PasswordUser| {
         let users = &mut world.account.body.password_users;
         users.insert(user.clone(), listed.clone());
@@ -544,6 +556,7 @@ fn a_password_works_only_in_the_account_that_lists_it() {
     assert_eq!((&admitted.account, &admitted.user), (&account, &user));
     assert_eq!(admitted.expires_at_s, Some(NOW_S + 5));
     assert_eq!(admitted.public_jwt, None);
+    assert!(admitted.permissions.is_confined());
     assert!(admitted.permissions.can_publish(b"up.1") && !admitted.permissions.can_publish(b"a"));
 
     let other = key(Kind::Account, 9).public_key();

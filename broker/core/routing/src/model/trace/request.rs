@@ -9,7 +9,7 @@ use super::DISABLED;
 use crate::model::account::Account;
 
 /// Names the subject that reports go to.
-pub(super) const DESTINATION: &str = "Nats-Trace-Dest";
+pub(crate) const DESTINATION: &str = "Nats-Trace-Dest";
 /// Requests a dry run: the message is traced but not delivered.
 const ONLY: &str = "Nats-Trace-Only";
 /// The receiving server's position on the message's path.

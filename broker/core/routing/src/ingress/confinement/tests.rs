@@ -1,0 +1,270 @@
+use identity::{PermissionRules, SubjectRules};
+use serde_json::{Value, json};
+
+use super::*;
+
+const CREATE: &str = "$JS.API.CONSUMER.CREATE.KV_b";
+
+/// A user who reads these keys of the bucket `b`, writes `own.*`, and works on the consumer `granted`.
+fn user(read: &str, deny: &[&str]) -> Permissions {
+    let list = |subjects: &[&str]| Vec::from_iter(subjects.iter().map(|it| (*it).to_owned()));
+    let publish = list(&[
+        "$JS.API.STREAM.INFO.KV_b",
+        "$JS.API.CONSUMER.INFO.KV_b.granted",
+        "$JS.API.CONSUMER.INFO.KV_b.*",
+        "$JS.API.CONSUMER.DELETE.KV_b.*",
+        "$JS.ACK.KV_b.granted.>",
+        "$KV.b.own.*",
+        "both.*",
+        "write.*",
+        CREATE,
+        &format!("{CREATE}.*"),
+        &format!("{CREATE}.*.$KV.b.{read}"),
+        &format!("$JS.API.DIRECT.GET.KV_b.$KV.b.{read}"),
+    ]);
+    let subscribe = list(&["_INBOX.>", "_INBOX_user.me.>", "both.*", "read.*", "$KV.>"]);
+    let rules = PermissionRules {
+        publish: SubjectRules {
+            allow: Some(publish),
+            deny: list(deny),
+        },
+        subscribe: SubjectRules {
+            allow: Some(subscribe),
+            deny: Vec::new(),
+        },
+        is_confined: true,
+        ..PermissionRules::default()
+    };
+    Permissions::new(rules.with_private_inboxes())
+}
+
+fn envelope<'a>(subject: &'a str, payload: &'a str) -> Envelope<'a> {
+    Envelope {
+        subject: subject.as_bytes(),
+        reply: Some(b"_INBOX.a.1"),
+        shown: None,
+        headers: b"",
+        payload: Some(payload.as_bytes()),
+    }
+}
+
+fn outcome(envelope: Envelope<'_>) -> Result<Reach, Breach> {
+    check_parts(&user("own.*", &[]), envelope)
+}
+
+/// The request for an ordinary watcher, with these fields changed.
+fn watcher(changes: Value) -> String {
+    let mut config = json!({
+        "deliver_subject": "_INBOX.a",
+        "filter_subject": "$KV.b.own.*",
+        "deliver_policy": "last_per_subject",
+        "ack_policy": "none",
+        "flow_control": true,
+        "idle_heartbeat": 5_000_000_000_u64,
+        "inactive_threshold": 300_000_000_000_u64,
+        "metadata": {"_nats.level": "5"},
+    });
+    for (name, value) in changes.as_object().unwrap() {
+        config[name] = value.clone();
+    }
+    json!({"stream_name": "KV_b", "config": config}).to_string()
+}
+
+#[test]
+fn a_reply_subject_is_the_users_own() {
+    for (reply, is_own) in [
+        ("_INBOX.a", true),
+        ("_INBOX.a.id.10.ok.1.0.$FI", true),
+        ("_INBOX_user.me.a.1", true),
+        ("both.a", true),
+        ("_INBOX_user.other.a.1", false),
+        ("_INBOX_weir.a", false),
+        ("_INBOX.*", false),
+        ("read.a", false),
+        ("write.a", false),
+        ("$KV.b.own.a", false),
+        ("$KV.b.other", false),
+        ("$JS.ACK.KV_b.other.1.1.1.1.0", false),
+        ("$SYS.REQ.USER.INFO", false),
+    ] {
+        for (subject, payload) in [
+            ("$KV.b.own.a", "value"),
+            ("$JS.ACK.KV_b.granted.1.1.1.1.0", "+NXT"),
+            ("$JS.API.DIRECT.GET.KV_b.$KV.b.own.a", ""),
+        ] {
+            let envelope = Envelope {
+                reply: Some(reply.as_bytes()),
+                ..envelope(subject, payload)
+            };
+            let expected = is_own.then_some(Reach::Named).ok_or(Breach::Reply);
+            assert_eq!(outcome(envelope), expected, "{subject} {reply}");
+        }
+    }
+}
+
+#[test]
+fn a_header_acts_only_on_the_users_own_subjects() {
+    let expected_subject = "Nats-Expected-Last-Subject-Sequence-Subject";
+    for (name, allowed, refused) in [
+        ("Nats-Rollup", "SUB", "All"),
+        ("Nats-Schedule-Rollup", "sub", "all"),
+        ("Nats-Schedule-Target", "$KV.b.own.b", "$KV.b.other"),
+        ("Nats-Schedule-Source", "", "$KV.b.other"),
+        ("Nats-Scheduler", "$KV.b.own.b", "$KV.b.other"),
+        (expected_subject, "$KV.b.own.*", "$KV.b.own.>"),
+        ("Weir-Dead-Letter-Subject", "write.a", "read.a"),
+        ("Nats-Trace-Dest", "trace disabled", "both.a"),
+    ] {
+        for values in [[allowed, allowed], [allowed, refused], [refused, allowed]] {
+            let [first, second] = values;
+            let block = format!(
+                "NATS/1.0\r\nKV-Operation: PURGE\r\nNats-TTL: 5\r\n{name}: {first}\r\n{name}:{second}\r\n\r\n"
+            );
+            let envelope = Envelope {
+                headers: block.as_bytes(),
+                ..envelope("$KV.b.own.a", "")
+            };
+            let expected = values.contains(&refused).then_some(Breach::Header(name));
+            assert_eq!(outcome(envelope).err(), expected, "{block}");
+        }
+    }
+}
+
+#[test]
+fn a_consumer_is_a_watcher() {
+    let refused = |changes: Value| outcome(envelope(CREATE, &watcher(changes))).err();
+    assert_eq!(refused(json!({})), None);
+    assert_eq!(refused(json!({"a_later_field": 1})), None);
+    assert_eq!(refused(json!({"durable_name": null})), None);
+    for subject in ["both.a", "read.a", "$KV.c.a", "_INBOX_user.other.a"] {
+        let breach = refused(json!({"deliver_subject": subject}));
+        assert_eq!(breach, Some(Breach::DeliverSubject), "{subject}");
+    }
+    for (name, value) in [
+        ("durable_name", json!("d")),
+        ("inactive_threshold", json!(INACTIVE_THRESHOLD_NS_MAX + 1)),
+        ("inactive_threshold", json!(-1)),
+        ("pause_until", json!("2100-01-01T00:00:00Z")),
+        ("ack_policy", json!("explicit")),
+        ("direct", json!(true)),
+        ("sourcing", json!(true)),
+        ("metadata", json!({"weir.dev/dead-letter-stream": "D"})),
+    ] {
+        assert_eq!(refused(json!({name: value})), Some(Breach::Setting(name)));
+    }
+}
+
+#[test]
+fn a_body_is_read_as_the_api_reads_it() {
+    let own = r#""filter_subject": "$KV.b.own.a""#;
+    for (fields, breach) in [
+        (r#""DURABLE_Name": "d""#, Breach::Setting("durable_name")),
+        (r#""deliver_subjec\u0074": "a""#, Breach::DeliverSubject),
+        (r#""filter_subject": ">""#, Breach::Filter),
+        (r#""Filter_Subjects": [">"]"#, Breach::Filter),
+        (r#""filter_subjects": 1"#, Breach::Malformed),
+    ] {
+        let body = format!(r#"{{"config": {{{own}, {fields}}}}}"#);
+        assert_eq!(outcome(envelope(CREATE, &body)), Err(breach), "{body}");
+    }
+}
+
+/// Every pattern of up to two tokens.
+fn patterns() -> Vec<String> {
+    let last = ["a", "b", "*", ">"];
+    let pairs = ["a", "b", "*"].map(|first| last.map(|last| format!("{first}.{last}")));
+    let single = last.map(str::to_owned);
+    Vec::from_iter(single.into_iter().chain(pairs.into_iter().flatten()))
+}
+
+/// Whether every key of up to three tokens that `requested` matches is also matched by `granted`.
+fn stays_within(requested: &str, granted: &str) -> bool {
+    let mut keys = vec!["a".to_owned(), "b".to_owned(), "c".to_owned()];
+    for _ in 0..2 {
+        let longer = |key: &String| ["a", "b", "c"].map(|token| format!("{key}.{token}"));
+        let added = Vec::from_iter(keys.iter().flat_map(longer));
+        keys.extend(added);
+    }
+    let matches = |pattern: &str, key: &str| subject::matches(pattern.as_bytes(), key.as_bytes());
+    keys.iter()
+        .all(|key| !matches(requested, key) || matches(granted, key))
+}
+
+#[test]
+fn every_way_to_read_admits_exactly_the_granted_keys() {
+    for granted in patterns() {
+        let permissions = user(&granted, &[]);
+        for requested in patterns() {
+            let filter = format!("$KV.b.{requested}");
+            let single = watcher(json!({"filter_subject": filter}));
+            let filters = [format!("$KV.b.{granted}"), filter.clone()];
+            let several = watcher(json!({"filter_subject": "", "filter_subjects": filters}));
+            let listing = json!({"subjects_filter": filter}).to_string();
+            for (subject, payload) in [
+                (format!("{CREATE}.w.{filter}"), single.as_str()),
+                (format!("{CREATE}.w"), single.as_str()),
+                (format!("{CREATE}.w"), several.as_str()),
+                (CREATE.to_owned(), single.as_str()),
+                (CREATE.to_owned(), several.as_str()),
+                ("$JS.API.STREAM.INFO.KV_b".to_owned(), listing.as_str()),
+                (format!("$JS.API.DIRECT.GET.KV_b.{filter}"), ""),
+            ] {
+                let is_admitted = permissions.can_publish(subject.as_bytes())
+                    && check_parts(&permissions, envelope(&subject, payload)).is_ok();
+                let expected = stays_within(&requested, &granted);
+                assert_eq!(is_admitted, expected, "{granted}: {subject} {payload}");
+            }
+        }
+    }
+}
+
+#[test]
+fn only_a_reader_of_the_whole_bucket_needs_no_filter() {
+    let secret = format!("{CREATE}.*.$KV.b.secret");
+    for (permissions, expected) in [
+        (user(">", &[]), Ok(Reach::OwnConsumers)),
+        (user("own.>", &[]), Err(Breach::Filter)),
+        (user(">", &[&secret]), Err(Breach::Filter)),
+    ] {
+        for filter in ["", ">", "$KV.b.>"] {
+            let body = watcher(json!({"filter_subject": filter}));
+            assert_eq!(check_parts(&permissions, envelope(CREATE, &body)), expected);
+        }
+    }
+}
+
+#[test]
+fn a_request_reaches_what_the_permissions_name() {
+    let own = Ok(Reach::OwnConsumers);
+    let named = Ok(Reach::Named);
+    let get = "DIRECT.GET.KV_b.$KV.b.own.a";
+    for (call, payload, expected) in [
+        ("CONSUMER.INFO.KV_b.granted", "", named),
+        ("CONSUMER.INFO.KV_b.other", "", own),
+        ("CONSUMER.DELETE.KV_b.granted", "", own),
+        ("STREAM.INFO.KV_b", "", named),
+        ("STREAM.INFO.KV_b", r#"{"offset": 0}"#, named),
+        (get, "", named),
+        (get, r#"{"multi_last": [">"]}"#, Err(Breach::GetBody)),
+    ] {
+        let subject = format!("$JS.API.{call}");
+        assert_eq!(outcome(envelope(&subject, payload)), expected, "{call}");
+    }
+}
+
+#[test]
+fn a_request_that_cannot_be_checked_is_refused() {
+    for subject in [
+        CREATE,
+        "$JS.API.CONSUMER.DELETE.KV_b.other",
+        "$JS.API.STREAM.INFO.KV_b",
+        "$JS.API.DIRECT.GET.KV_b.$KV.b.own.a",
+        "$MQTT.store.a",
+    ] {
+        let envelope = Envelope {
+            payload: None,
+            ..envelope(subject, "")
+        };
+        assert_eq!(outcome(envelope), Err(Breach::Unchecked), "{subject}");
+    }
+}

@@ -1,0 +1,123 @@
+//! Confined users, as clients and as leafnodes.
+
+use std::sync::Arc;
+
+use identity::{Login, PermissionRules, Permissions, SubjectRules};
+use tokio::net::TcpStream;
+
+use crate::leaf::bound_leaf;
+use crate::login::{Changing, Shared};
+use crate::support::{Client, Server, Users, options};
+
+const DELETE: &str = "$JS.API.CONSUMER.DELETE.KV_b.w";
+const ROLLUP: &str = "NATS/1.0\r\nNats-Rollup: all\r\n\r\n";
+
+fn rules(is_confined: bool) -> PermissionRules {
+    let allow = |subjects: &[&str]| SubjectRules {
+        allow: Some(subjects.iter().map(|it| (*it).to_owned()).collect()),
+        deny: Vec::new(),
+    };
+    PermissionRules {
+        publish: allow(&["own.*", "$JS.API.CONSUMER.DELETE.KV_b.*"]),
+        subscribe: allow(&["_INBOX.>"]),
+        is_confined,
+        ..PermissionRules::default()
+    }
+}
+
+async fn server() -> Server {
+    let users = vec![
+        ("web", "$G", rules(true)),
+        ("root", "$G", PermissionRules::default()),
+    ];
+    Server::with(options("HUB"), Users { users }).await
+}
+
+async fn connect(server: &Server, user: &str) -> Client<TcpStream> {
+    let mut client = server.connect().await;
+    let options = format!(r#"{{"verbose":false,"pedantic":false,"headers":true,"user":"{user}"}}"#);
+    client.send(format!("CONNECT {options}\r\n")).await;
+    client.sync().await;
+    client
+}
+
+/// An operation with headers and no payload.
+fn with_headers(line: &str, block: &str) -> String {
+    format!("{line} {0} {0}\r\n{block}\r\n", block.len())
+}
+
+fn owned_by(user: &str) -> String {
+    format!("NATS/1.0\r\nWeir-Consumer-Owner: {user}\r\n\r\n")
+}
+
+fn violation(what: &str) -> String {
+    format!("-ERR 'Permissions Violation for Publish {what}'\r\n")
+}
+
+#[tokio::test]
+async fn a_client_reaches_nothing_indirectly() {
+    let server = server().await;
+    let mut observer = connect(&server, "root").await;
+    observer.send("SUB > 1\r\n").await;
+    observer.sync().await;
+    let mut client = connect(&server, "web").await;
+    for (operation, refused) in [
+        (
+            "PUB own.a other 0\r\n\r\n".to_owned(),
+            "with Reply of \"other\"",
+        ),
+        ("PUB own.> 0\r\n\r\n".to_owned(), "to \"own.>\""),
+        (with_headers("HPUB own.a", ROLLUP), "to \"own.a\""),
+    ] {
+        client.send(operation).await;
+        client.expect(violation(refused)).await;
+    }
+    client.send("PUB own.b _INBOX.a 0\r\n\r\n").await;
+    observer.expect("MSG own.b 1 _INBOX.a 0\r\n\r\n").await;
+
+    let forged = with_headers(&format!("HPUB {DELETE} _INBOX.a"), &owned_by("root"));
+    let marked = with_headers(&format!("HMSG {DELETE} 1 _INBOX.a"), &owned_by("web"));
+    for request in [format!("PUB {DELETE} _INBOX.a 0\r\n\r\n"), forged] {
+        client.send(request).await;
+        observer.expect(&marked).await;
+    }
+}
+
+#[tokio::test]
+async fn a_leafnode_loses_only_the_messages_that_reach_too_far() {
+    let hub = server().await;
+    let settings = hub.accept_leaves(|_| {}).await;
+    let mut leaf = bound_leaf(&settings, r#"{"user":"web","headers":true}"#).await;
+    let heard = hub.hear("own.*", None);
+    leaf.send("LMSG own.reply other 0\r\n\r\n").await;
+    leaf.send(with_headers("HMSG own.rollup", ROLLUP)).await;
+    leaf.send("LMSG own.plain _INBOX.a 0\r\n\r\n").await;
+    leaf.flush().await;
+    assert_eq!(heard.all(), ["own.plain"]);
+}
+
+#[tokio::test]
+async fn a_recheck_confines_a_connected_client() {
+    let login = |rules| Login {
+        permissions: Permissions::new(rules),
+        ..Login::unrestricted("A", "web")
+    };
+    let current = Arc::new(Changing::default());
+    let mut wide = rules(false);
+    wide.subscribe.allow = None;
+    *current.0.lock() = Ok(login(wide));
+    let server = Server::with(options("HUB"), Shared(current.clone())).await;
+    let mut client = connect(&server, "web").await;
+    client
+        .send("SUB other 1\r\nPUB own.a other 0\r\n\r\n")
+        .await;
+    client.sync().await;
+
+    *current.0.lock() = Ok(login(rules(true)));
+    server.hub.reauthenticate_all();
+    client
+        .expect("-ERR 'Permissions Violation for Subscription to \"other\" (sid \"1\")'\r\n")
+        .await;
+    client.send("PUB own.a other 0\r\n\r\n").await;
+    client.expect(violation("with Reply of \"other\"")).await;
+}
