@@ -277,6 +277,8 @@ reasons! {
             => "Rename it, or adopt what exists." in "develop/resources.md#policies";
         CredentialsNotUsable: "A Secret holds invalid credentials."
             => "Correct the Secret.";
+        GrantNotResolved: "A User's grant names a stream, consumer or bucket that does not exist, or a subject that it cannot get."
+            => "Create what is missing, or correct the grant." in "secure/authentication.md#grants";
         InvalidSpec: "The spec is invalid."
             => "Correct the field in the message.";
         KeyStoreNotReady: "The Secret with a key cannot be read or written."

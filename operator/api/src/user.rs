@@ -1,5 +1,6 @@
 //! Who may connect to an account, and what they may do.
 
+mod grants;
 mod secret;
 
 use std::collections::BTreeMap;
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::reference::same_target;
 use crate::{AccountRef, DeletionPolicy, Duration, Quantity, SyncStatus};
 
+pub use grants::{BucketGrant, ConsumerGrant, Grants, StreamGrant};
 pub use secret::{ExtraKey, SecretEntry, SecretTemplate};
 
 /// Long enough for the kubelet to update a mounted Secret.
@@ -117,12 +119,18 @@ pub struct UserSpec {
     pub oidc: Option<OidcLogin>,
     /// Template of the credentials Secret, which holds `user.creds` or `user.jwt`, `url` and, with TLS, `ca.crt`.
     /// With `authMethod: Password` it adds `username` and `password`. Except for `JWT` and `NKey`, an MQTT listener adds
-    /// `mqtt-url` and, with TLS, `mqtt-ca.crt`. With TLS for leafnodes, it holds `leafnode-ca.crt`. If `permissions.subscribe.allow`
-    /// lists `_INBOX_user.NAME.>`, `inbox-prefix` holds `_INBOX_user.NAME`.
+    /// `mqtt-url` and, with TLS, `mqtt-ca.crt`. With TLS for leafnodes, it holds `leafnode-ca.crt`. With `grants`, or if
+    /// `permissions.subscribe.allow` lists `_INBOX_user.NAME.>`, `inbox-prefix` holds the User's private inbox prefix.
     /// Kubernetes only. Default: a Secret named after the User.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub secret_template: Option<SecretTemplate>,
-    /// Publish and subscribe permissions. Default: the account's `defaultPermissions`, or unrestricted if it has none.
+    /// The streams, consumers and buckets that the user may use, from which its subjects are derived. A user with
+    /// `grants` may do nothing else, except receive replies and what `permissions` allows. Its first credentials are
+    /// issued once all of them exist.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grants: Option<Grants>,
+    /// Publish and subscribe permissions. With `grants`, `allow` adds to their subjects, an absent `allow` adds none, and
+    /// `deny` wins. Default without `grants`: the account's `defaultPermissions`, or unrestricted if it has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub permissions: Option<Permissions>,
     /// Limits for each of the user's connections. Omitted limits are unlimited.

@@ -28,6 +28,8 @@ pub(crate) struct Evaluator<'a> {
     pub(crate) environment: &'a Environment,
     pub(crate) listings: &'a Listings,
     pub(crate) site: Site<'a>,
+    /// Whether a User's grants are looked up on the brokers. If not, they keep their recorded subjects.
+    pub(crate) resolves_grants: bool,
 }
 
 /// The servers that a resource is reconciled against.
@@ -191,14 +193,15 @@ impl Evaluator<'_> {
             }
             Err(error) => Err(Verdict::stalled(Reason::ReferenceNotUsable, &error)),
         };
+        let listings = self.resolves_grants.then_some(self.listings);
         match (validated, self.site, resource) {
             (Ok(Validated::User(desired)), Site::Cluster(registry), Resource::User(user)) => {
                 Evaluation::user(
-                    users::reconcile(registry, (&resource.id(), user), Ok(desired)).await,
+                    users::reconcile(registry, listings, (&resource.id(), user), Ok(desired)).await,
                 )
             }
             (Err(verdict), Site::Cluster(registry), Resource::User(user)) => Evaluation::user(
-                users::reconcile(registry, (&resource.id(), user), Err(verdict)).await,
+                users::reconcile(registry, listings, (&resource.id(), user), Err(verdict)).await,
             ),
             (Err(verdict), ..) if may_go => Evaluation::plain(
                 kind,

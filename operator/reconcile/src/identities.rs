@@ -24,6 +24,7 @@ mod revocations;
 mod rotation;
 mod saved_ledger;
 mod signing;
+mod targets;
 mod tokens;
 pub(crate) mod usage;
 pub(crate) mod users;

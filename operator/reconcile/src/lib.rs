@@ -27,6 +27,7 @@ mod environment;
 mod evaluate;
 mod export;
 mod fleet;
+mod grants;
 mod heir;
 mod identities;
 mod keys;

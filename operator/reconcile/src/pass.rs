@@ -173,9 +173,25 @@ impl Reconciler {
         let first = deleted.iter().rev().filter(is_asset);
         let last = deleted.iter().rev().filter(|resource| !is_asset(resource));
         for resource in first.chain(&desired).chain(last) {
-            let mut outcome = self.reconcile_one(set, resource).await;
+            let evaluator = Evaluator {
+                resolves_grants: false,
+                ..self.evaluator(&*self.store, set)
+            };
+            let before = self.before(resource);
+            let mut outcome = evaluate::reconcile(evaluator, resource, before.as_ref()).await;
             outcome.retry &= !has_failed_stream(&report, resource);
             report.outcomes.push(outcome);
+        }
+        // Grants are looked up last, when their streams and consumers are up to date and every withdrawal has been sent.
+        for outcome in &mut report.outcomes {
+            if let Some(resource @ Resource::User(user)) = set.get(&outcome.id)
+                && user.spec.grants.is_some()
+                && !resource.is_deleted()
+            {
+                let earlier_action = outcome.action;
+                *outcome = self.reconcile_one(set, resource).await;
+                outcome.action = earlier_action.or(outcome.action);
+            }
         }
         let enforced = self.enforce(&after(set, &report)).await;
         report.unenforced = enforced.unwrap_or_else(|error| vec![error]);
@@ -195,13 +211,7 @@ impl Reconciler {
         lookup: &dyn Lookup,
         resource: &Resource,
     ) -> Outcome {
-        let evaluator = Evaluator {
-            lookup,
-            owner: &self.owner,
-            environment: &self.environment,
-            listings: &self.listings,
-            site: Site::Cluster(self.registry(store, lookup)),
-        };
+        let evaluator = self.evaluator(store, lookup);
         let before = self.before(resource);
         evaluate::reconcile(evaluator, resource, before.as_ref()).await
     }
@@ -219,6 +229,17 @@ impl Reconciler {
         let (none, place) = (ResourceSet::default(), AccountPlace::of(account));
         let key = accounts::key(self.registry(&*self.store, &none), &place).await?;
         Ok(key.map(|key| Caller::Account(Box::new(key))))
+    }
+
+    fn evaluator<'a>(&'a self, store: &'a dyn KeyStore, lookup: &'a dyn Lookup) -> Evaluator<'a> {
+        Evaluator {
+            lookup,
+            owner: &self.owner,
+            environment: &self.environment,
+            listings: &self.listings,
+            site: Site::Cluster(self.registry(store, lookup)),
+            resolves_grants: true,
+        }
     }
 
     fn registry<'a>(&'a self, store: &'a dyn KeyStore, resources: &'a dyn Lookup) -> Registry<'a> {
@@ -305,6 +326,7 @@ impl External {
                 broker: &*self.broker,
                 caller: &self.caller,
             },
+            resolves_grants: false,
         };
         evaluate::reconcile(evaluator, resource, resource.sync_status()).await
     }

@@ -86,7 +86,7 @@ pub enum SecretEntry {
     /// Who signs the MQTT listener's certificate.
     #[serde(rename = "mqtt-ca.crt")]
     MqttAuthorities,
-    /// The User's private inbox prefix, if its permissions grant one.
+    /// The User's private inbox prefix, if it has one.
     #[serde(rename = "inbox-prefix")]
     InboxPrefix,
 }

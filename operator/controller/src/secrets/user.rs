@@ -254,7 +254,7 @@ impl Plan {
             name: template.name.clone().unwrap_or_else(|| user.name_any()),
             template,
             method: user.spec.auth_method,
-            inbox_prefix: reconcile::private_inbox_prefix(&user.spec).map(str::to_owned),
+            inbox_prefix: reconcile::private_inbox_prefix(user),
             connection_details: connection_details.clone(),
             owner: OwnerReference {
                 // After a rollback, 0.4.0 would stop a Bridge whose Secret names another version.

@@ -12,8 +12,13 @@ use super::passwords::PasswordList;
 use super::permissions::fingerprint;
 use super::quota::Overuse;
 use super::revocations::{RevocationList, last_end, later_end};
+use crate::grants::Targets;
 
-const FORMAT_VERSION: u64 = 1;
+/// The version of a ledger in which a User has `grants`. A release that ignores that field would issue unrestricted
+/// credentials, so it must refuse such a ledger.
+const FORMAT_VERSION: u64 = 2;
+/// The version of every other ledger.
+const VERSION_WITHOUT_TARGETS: u64 = 1;
 /// The size limit of the holders. Together with the revocation list, they must fit into a Kubernetes Secret.
 const MAX_HOLDER_BYTES: usize = 800 * 1024;
 /// Upper bounds of encoded sizes, without the User's name.
@@ -59,6 +64,9 @@ pub(super) struct Holder {
     /// Whether the brokers have yet to confirm a revocation.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pending: bool,
+    /// For a User with `spec.grants`: the targets that none of its tokens exceeds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) targets: Option<Targets>,
 }
 
 /// The tokens that were issued for one key, up to an issue time.
@@ -112,7 +120,9 @@ impl Ledger {
         };
         let value: serde_json::Value = serde_json::from_str(text).map_err(corrupt)?;
         match &value["version"] {
-            version if *version == FORMAT_VERSION => serde_json::from_value(value).map_err(corrupt),
+            version if *version == FORMAT_VERSION || *version == VERSION_WITHOUT_TARGETS => {
+                serde_json::from_value(value).map_err(corrupt)
+            }
             version => Err(format!(
                 "the credentials ledger has format version {version}, but this release supports \
                  {FORMAT_VERSION}; upgrade Weir"
@@ -121,8 +131,12 @@ impl Ledger {
     }
 
     pub(super) fn encode(&self) -> String {
+        let has_targets = self.holders.values().any(|it| it.targets.is_some());
         let versioned = Versioned {
-            version: FORMAT_VERSION,
+            version: match has_targets {
+                true => FORMAT_VERSION,
+                false => VERSION_WITHOUT_TARGETS,
+            },
             ledger: self,
         };
         // Serializing plain data cannot fail.
@@ -148,6 +162,7 @@ impl Ledger {
             merged.grants.append(&mut holder.grants);
             merged.retain |= holder.retain;
             merged.pending |= holder.pending;
+            merged.targets = merged.targets.take().or(holder.targets);
         }
     }
 
@@ -181,7 +196,8 @@ impl Ledger {
 
     pub(super) fn is_full(&self) -> bool {
         let sizes = self.holders.iter().map(|(name, holder)| {
-            name.len() + HOLDER_BYTES + GRANT_BYTES * holder.grants.len().max(1)
+            let targets = holder.targets.as_ref().map_or(0, Targets::bytes);
+            name.len() + HOLDER_BYTES + GRANT_BYTES * holder.grants.len().max(1) + targets
         });
         sizes.sum::<usize>() + self.passwords.bytes() >= MAX_HOLDER_BYTES
     }
@@ -193,6 +209,11 @@ impl Ledger {
     pub(super) fn grants(&self, user: &ResourceId) -> &[Grant] {
         let holder = self.holders.get(&name_of(user));
         holder.map_or(&[], |holder| &holder.grants)
+    }
+
+    pub(super) fn targets(&self, user: &ResourceId) -> Targets {
+        let holder = self.holders.get(&name_of(user));
+        holder.and_then(|it| it.targets.clone()).unwrap_or_default()
     }
 
     /// The credentials that have not been replaced.
@@ -350,8 +371,18 @@ mod tests {
     fn the_format_is_stable_and_a_newer_one_is_refused() {
         let ledger = Ledger::decode(VERSION_1).expect("a ledger");
         assert_eq!(ledger.encode(), VERSION_1);
-        let error = Ledger::decode(r#"{"version":2,"holders":[]}"#).expect_err("it is newer");
+        let error = Ledger::decode(r#"{"version":3,"holders":[]}"#).expect_err("it is newer");
         assert!(error.contains("upgrade"), "{error}");
+    }
+
+    #[test]
+    fn only_a_ledger_with_targets_has_version_2() {
+        let stored = r#"{"version":2,"account":null,"holders":{"a/web":{"grants":[],"targets":{"streams":{"S":["a.>"]},"consumers":{"S.c":"to.c"}}}},"revocations":{},"overuse":[0,0,0,0]}"#;
+        let mut ledger = Ledger::decode(stored).expect("a ledger");
+        assert_eq!(ledger.encode(), stored);
+        let user = parse_id(Kind::User, "a/web").expect("an id");
+        ledger.holder(&user).targets = None;
+        assert!(ledger.encode().starts_with(r#"{"version":1,"#));
     }
 
     #[test]

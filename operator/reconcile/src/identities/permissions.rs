@@ -18,6 +18,7 @@ pub(super) fn includes(new: &UserLimits, old: &UserLimits) -> bool {
         && subjects(&new.publish, &old.publish)
         && subjects(&new.subscribe, &old.subscribe)
         && new.responses == old.responses
+        && (old.confined || !new.confined)
         // With a response permission, an empty allow list permits only responses.
         && (new.responses.is_none() || new.publish.allow.is_empty() == old.publish.allow.is_empty())
         && list(&new.src, &old.src)

@@ -7,6 +7,7 @@ use identity::jwt::UserClaims;
 use super::ledger::{Grant, Ledger};
 use super::passwords::is_password;
 use super::permissions::{fingerprint, includes};
+use crate::grants::Targets;
 use crate::validate::user_limits;
 
 /// The state of a User's token in the key store.
@@ -37,7 +38,7 @@ pub(super) fn track(
         && !ledger.knows(id)
         && stored_key != Some(reported)
     {
-        let permissions = fingerprint(&user_limits(&user.spec));
+        let permissions = fingerprint(&user_limits(user, &Targets::default()));
         ledger.record(id, Grant::of_key(reported, now_s, permissions));
     }
     let is_replaced = |current: &Grant| match stored {
@@ -81,7 +82,10 @@ pub(super) fn restrict(
     now_s: i64,
 ) {
     let token = live_token(ledger, id, stored);
-    let limits = user_limits(&user.spec);
+    // The targets are the recorded ones, so this sees only changes of the spec. `retarget` handles the others.
+    let targets = ledger.targets(id);
+    let limits = user_limits(user, &targets);
+    ledger.holder(id).targets = user.spec.grants.is_some().then_some(targets);
     let desired = fingerprint(&limits);
     let held = token.map(|token| fingerprint(&token.body.limits));
     let mut is_narrowed = token.is_some_and(|token| !includes(&limits, &token.body.limits));
@@ -107,6 +111,26 @@ pub(super) fn restrict(
         ledger.release(id, now_s);
     } else if token.is_some_and(outlasts) {
         ledger.retire(id, now_s, user.spec.rotation_overlap_s());
+    }
+}
+
+/// Records what a User's grants resolve to now, and revokes its tokens if that is less than before. It follows [`restrict`],
+/// and needs no token, so a stream that gains a subject during a rotation does not end the overlap.
+pub(super) fn retarget(
+    ledger: &mut Ledger,
+    (id, user): (&ResourceId, &User),
+    targets: &Targets,
+    now_s: i64,
+) {
+    let limits = user_limits(user, targets);
+    if !includes(&limits, &user_limits(user, &ledger.targets(id))) {
+        ledger.revoke(id, now_s);
+    }
+    let desired = fingerprint(&limits);
+    let holder = ledger.holder(id);
+    holder.targets = Some(targets.clone());
+    for grant in &mut holder.grants {
+        grant.permissions.clone_from(&desired);
     }
 }
 

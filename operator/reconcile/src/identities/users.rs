@@ -13,19 +13,21 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use k8s_openapi::jiff::Timestamp;
 
 use super::accounts::UserSigner;
-use super::ledger::Grant;
+use super::ledger::{Grant, Ledger};
 use super::ledgers::OpenLedger;
 use super::passwords::{self, is_password};
 use super::rotation::{self, Stored};
+use super::targets::{self, Resolution};
 use super::{Error, Registry, access, accounts, enforce, revocations, tokens};
 use crate::bootstrap::RootsError;
 use crate::dereference::AccountPlace;
 use crate::keys::{Entry, KeyStoreError, Secret};
+use crate::observe::Listings;
 use crate::report::Action;
 use crate::set::account_id;
 use crate::status::Verdict;
 use crate::token_login::UserTokens;
-use crate::validate::{Life, Proof, ValidatedUser};
+use crate::validate::{Life, Proof, ValidatedUser, check_size, user_limits};
 
 /// The credentials that a client holds.
 #[derive(Clone)]
@@ -37,19 +39,42 @@ struct Credentials {
 
 /// Revokes the credentials that a User may no longer have, then issues or removes its credentials.
 /// `desired` is an error if none can be issued, which never prevents a revocation.
+///
+/// The spec is applied before its grants are looked up, so that no withdrawal waits for JetStream. Without `listings`,
+/// they are not looked up at all.
 pub(crate) async fn reconcile(
     registry: Registry<'_>,
+    listings: Option<&Listings>,
     (id, user): (&ResourceId, &User),
     desired: Result<ValidatedUser, Verdict>,
 ) -> (Verdict, UserStatus) {
-    let reconciled = try_reconcile(registry, (id, user), desired).await;
-    reconciled.unwrap_or_else(|error| plain(error.verdict()))
+    let or_verdict = |error: Error| plain(error.verdict());
+    let applied = try_reconcile(registry, (id, user), desired.clone(), None).await;
+    let (mut verdict, mut status) = applied.unwrap_or_else(or_verdict);
+    let has_grants = user.spec.grants.is_some() && user.metadata.deletion_timestamp.is_none();
+    let (Ok(desired), Some(listings), true) = (desired, listings, has_grants) else {
+        return (verdict, status);
+    };
+    let resolution = targets::resolve(registry, listings, (id, user), &desired.account).await;
+    if resolution.changed.is_some() || status.credentials.is_none() {
+        let applied = try_reconcile(registry, (id, user), Ok(desired), Some(&resolution)).await;
+        let (second, latest) = applied.unwrap_or_else(or_verdict);
+        status = latest;
+        if second != Verdict::Synced || verdict.action().is_none() {
+            verdict = second;
+        }
+    }
+    match (verdict, resolution.problem) {
+        (Verdict::Synced | Verdict::Changed(_), Some(problem)) => (problem, status),
+        (verdict, _) => (verdict, status),
+    }
 }
 
 async fn try_reconcile(
     registry: Registry<'_>,
     (id, user): (&ResourceId, &User),
     desired: Result<ValidatedUser, Verdict>,
+    resolution: Option<&Resolution>,
 ) -> Result<(Verdict, UserStatus), Error> {
     let is_deleted = user.metadata.deletion_timestamp.is_some();
     let account = account_id(&id.namespace, &user.spec.account_ref);
@@ -76,7 +101,12 @@ async fn try_reconcile(
     let issuers = registry.resources.issuers();
     let tokens = issuers.tokens_of(&id.namespace, &user.spec);
     let selector = tokens.as_ref().map(|tokens| &tokens.selector);
+    let is_first = matches!(kept, Ok(None)) && open.ledger.grants(id).is_empty();
     let (is_admitted, is_current) = review(registry, &mut open, (id, user), selector, &kept);
+    if let Some(changed) = resolution.and_then(|it| it.changed.as_ref()) {
+        rotation::retarget(&mut open.ledger, (id, user), changed, registry.now_s());
+    }
+    let desired = desired.and_then(|it| with_targets(it, user, &open.ledger, resolution, is_first));
     let is_closing = registry.is_closing(&open).await;
     if is_closing {
         open.ledger.revoke(id, registry.now_s());
@@ -132,6 +162,30 @@ async fn try_reconcile(
         true => plain(remove(registry, id).await),
         false => (verdict, status),
     })
+}
+
+/// Completes the desired claims with what the User's grants resolve to. The first credentials wait for all grants,
+/// because a client that has connected with them would not gain the others.
+fn with_targets(
+    mut desired: ValidatedUser,
+    user: &User,
+    ledger: &Ledger,
+    resolution: Option<&Resolution>,
+    is_first: bool,
+) -> Result<ValidatedUser, Verdict> {
+    if is_first && user.spec.grants.is_some() {
+        let Some(resolution) = resolution else {
+            let message = "grants: they have not been looked up yet";
+            return Err(Verdict::retrying(Reason::GrantNotResolved, &message));
+        };
+        if let Some(problem) = &resolution.problem {
+            return Err(problem.clone());
+        }
+    }
+    desired.claims.limits = user_limits(user, &ledger.targets(&desired.id));
+    let checked = check_size(&desired.claims.limits);
+    checked.map_err(|error| Verdict::stalled(Reason::Invalid, &error))?;
+    Ok(desired)
 }
 
 /// The public key of the account in which a User has or will get credentials.

@@ -2,6 +2,7 @@
 
 mod broker;
 mod causes;
+mod grants;
 mod keys;
 mod passwords;
 mod replicas;
@@ -255,8 +256,8 @@ fn a_stream_that_outlived_its_resource_is_unowned() {
 #[test]
 fn a_consumer_of_a_failed_stream_is_not_retried() {
     let world = World::new();
-    let observed = "name: ORDERS\n  managementPolicy: Observe";
-    let set = read(&ORDERS.replace("name: ORDERS", observed));
+    let observed = "  name: ORDERS\n  managementPolicy: Observe";
+    let set = read(&ORDERS.replace("  name: ORDERS", observed));
     let report = world.pass(&set);
     assert!(!report.is_synced() && !report.needs_retry(), "{report:?}");
     let consumer = only(&report, Kind::Consumer).error.as_deref();

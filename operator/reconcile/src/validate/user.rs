@@ -1,6 +1,6 @@
 //! Validates Users, and builds their desired claims and credential lifetime.
 
-use api::user::{AuthMethod, ConnectionType, TimeRange};
+use api::user::{AuthMethod, ConnectionType, Grants, TimeRange};
 use api::{Duration, Resource, ResourceId, User, UserSpec};
 use identity::jwt;
 use identity::nkey::Kind;
@@ -8,6 +8,8 @@ use identity::nkey::Kind;
 use super::account::claims;
 use super::{Invalid, bytes, invalid, limit};
 use crate::dereference::{AccountPlace, Place, References};
+use crate::grants::{self, Targets};
+use crate::private_inbox::granted_prefix;
 
 /// Unless `rotateBefore` is set, credentials are renewed when their lifetime divided by this number remains.
 const RENEWAL_DIVISOR: u64 = 3;
@@ -15,6 +17,9 @@ const RENEWAL_DIVISOR: u64 = 3;
 const SHORTEST_LIFE: Duration = Duration::from_secs(60);
 /// The size limit of a claim's name or value. Claims are stored in the account's JWT.
 const CLAIM_BYTES_MAX: usize = 512;
+/// The size limit of the permissions that result from grants. Their JWT is a third larger, and must fit into the 64 KiB
+/// that brokers allow for a `CONNECT` and MQTT for a password.
+const GRANTED_BYTES_MAX: usize = 40 * 1024;
 
 #[derive(Clone, Debug)]
 pub(crate) struct ValidatedUser {
@@ -54,8 +59,14 @@ pub(super) fn validate(user: &User, to: References) -> Result<ValidatedUser, Inv
         return Err(invalid("accountRef", "is required"));
     };
     let proof = proof(spec)?;
+    if let Some(grants) = &spec.grants {
+        check_grants(grants)?;
+    }
+    // What the grants resolve to is added when the credentials are issued.
+    let limits = user_limits(user, &Targets::default());
+    check_size(&limits)?;
     let claims = jwt::User {
-        limits: user_limits(spec),
+        limits,
         ..jwt::User::default()
     };
     Ok(ValidatedUser {
@@ -69,13 +80,22 @@ pub(super) fn validate(user: &User, to: References) -> Result<ValidatedUser, Inv
 }
 
 /// The permissions and limits in a user's token.
-pub(crate) fn user_limits(spec: &UserSpec) -> jwt::UserLimits {
-    let (publish, subscribe, responses) = claims(spec.permissions.as_ref());
+pub(crate) fn user_limits(user: &User, targets: &Targets) -> jwt::UserLimits {
+    let spec = &user.spec;
+    let (mut publish, mut subscribe, responses) = claims(spec.permissions.as_ref());
+    if let Some(grants) = &spec.grants {
+        let mut allowed = grants::subjects(grants, targets, &granted_prefix(user));
+        allowed.publish.extend(publish.allow);
+        allowed.subscribe.extend(subscribe.allow);
+        publish.allow = Vec::from_iter(allowed.publish);
+        subscribe.allow = Vec::from_iter(allowed.subscribe);
+    }
     let limits = spec.limits.clone().unwrap_or_default();
     jwt::UserLimits {
         publish,
         subscribe,
         responses,
+        confined: spec.grants.is_some(),
         src: limits.allowed_networks,
         times: limits.allowed_times.iter().map(time_range).collect(),
         times_location: limits.time_zone.unwrap_or_default(),
@@ -86,6 +106,52 @@ pub(crate) fn user_limits(spec: &UserSpec) -> jwt::UserLimits {
         rate_limits: super::rates(spec.rate_limits),
         ..jwt::UserLimits::unlimited()
     }
+}
+
+/// Refuses grants whose credentials would be too large to log in with.
+pub(crate) fn check_size(limits: &jwt::UserLimits) -> Result<(), Invalid> {
+    // Serializing plain data cannot fail.
+    let size = serde_json::to_vec(limits).unwrap_or_default().len();
+    if limits.confined && size > GRANTED_BYTES_MAX {
+        let message = format!(
+            "their subjects take {size} bytes, and the limit is {GRANTED_BYTES_MAX}; use wildcards, list fewer \
+             subjects, or divide the grants among several Users"
+        );
+        return Err(invalid("grants", message));
+    }
+    Ok(())
+}
+
+fn check_grants(grants: &Grants) -> Result<(), Invalid> {
+    let is_valid = |pattern: &str| subject::is_valid_subscribe(pattern.as_bytes());
+    let listed = grants.streams.iter().filter_map(|it| it.subjects.as_ref());
+    for subject in listed.flatten() {
+        if !is_valid(subject) {
+            let message = format!("{subject} is not a valid subject; > must be the last token");
+            return Err(invalid("grants.streams", message));
+        }
+        if !grants::is_grantable(subject) {
+            let message = format!(
+                "{subject} matches reserved subjects; it must not start with a wildcard, $ or _INBOX"
+            );
+            return Err(invalid("grants.streams", message));
+        }
+    }
+    for bucket in &grants.buckets {
+        if bucket.read.is_empty() && bucket.write.is_empty() {
+            let message = format!(
+                "{} has neither read nor write; list keys, or > for all",
+                bucket.name
+            );
+            return Err(invalid("grants.buckets", message));
+        }
+        let mut patterns = bucket.read.iter().chain(&bucket.write);
+        if let Some(keys) = patterns.find(|keys| !is_valid(keys)) {
+            let message = format!("{keys} is not a valid key pattern; > must be the last token");
+            return Err(invalid("grants.buckets", message));
+        }
+    }
+    Ok(())
 }
 
 fn proof(spec: &UserSpec) -> Result<Proof, Invalid> {

@@ -151,7 +151,14 @@ async fn candidates(
     if let (Some(given), []) = (&options.as_user, users.as_slice()) {
         bail!("User {given} has no credentials file for Cluster {id}");
     }
-    users.sort_by_key(|user| (user.spec.permissions.is_some(), user.spec.limits.is_some()));
+    users.sort_by_key(|user| {
+        let spec = &user.spec;
+        (
+            spec.grants.is_some(),
+            spec.permissions.is_some(),
+            spec.limits.is_some(),
+        )
+    });
     let mut accounts: BTreeMap<String, Vec<User>> = BTreeMap::new();
     for user in users {
         let account = reconcile::account_id(

@@ -17,6 +17,8 @@ pub(super) struct FakeBroker {
     is_reachable: AtomicBool,
     /// Whether updates are acknowledged and not applied.
     pub(super) drops_updates: AtomicBool,
+    /// Whether JetStream requests fail, while those about accounts succeed.
+    pub(super) lacks_leader: AtomicBool,
     /// How many messages every listed stream has.
     pub(super) messages: AtomicUsize,
     pushes: AtomicUsize,
@@ -37,6 +39,7 @@ impl FakeBroker {
             operator: operator.to_owned(),
             is_reachable: AtomicBool::new(true),
             drops_updates: AtomicBool::new(false),
+            lacks_leader: AtomicBool::new(false),
             messages: AtomicUsize::new(0),
             losses: AtomicUsize::new(0),
             pushes: AtomicUsize::new(0),
@@ -233,7 +236,8 @@ impl Broker for FakeBroker {
         _timeout: Duration,
     ) -> BoxFuture<'a, Result<Vec<u8>, RequestError>> {
         self.requests.fetch_add(1, Ordering::Relaxed);
-        let response = if self.is_reachable.load(Ordering::Relaxed) {
+        let is_stuck = subject.starts_with("$JS.") && self.lacks_leader.load(Ordering::Relaxed);
+        let response = if self.is_reachable.load(Ordering::Relaxed) && !is_stuck {
             Ok(self.response(subject, &payload))
         } else {
             Err(RequestError::NotReachable("connection refused".to_owned()))
