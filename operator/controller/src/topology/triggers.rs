@@ -224,15 +224,15 @@ impl Dependent for Account {
 
 impl Dependent for Stream {
     fn interest(&self) -> Value {
-        json!([
-            self.metadata.generation,
-            self.metadata.deletion_timestamp.is_some(),
-            self.true_condition(SYNCED).is_some()
-        ])
+        applied_spec(self)
     }
 }
 
 impl Dependent for Consumer {
+    fn interest(&self) -> Value {
+        applied_spec(self)
+    }
+
     fn depends_on(&self, _world: &World, changes: &Changes) -> bool {
         let stream = self
             .spec
@@ -249,9 +249,33 @@ impl Dependent for Consumer {
     }
 }
 
-impl Dependent for User {}
-impl Dependent for KVBucket {}
+impl Dependent for User {
+    /// Grants follow what the brokers have, so they are looked up again when an asset of the account has changed.
+    fn depends_on(&self, world: &World, changes: &Changes) -> bool {
+        let mut parents = changes.removed_from.iter().chain(&changes.changed_in);
+        // The account of a Consumer is unknown once its Stream is gone, but that Stream's removal is a change too.
+        self.spec.grants.is_some()
+            && parents.any(|it| world.resolve(it.clone()) == Some(self.parent()))
+    }
+}
+
+impl Dependent for KVBucket {
+    fn interest(&self) -> Value {
+        applied_spec(self)
+    }
+}
+
 impl Dependent for ObjectStore {}
+
+/// Changes with an asset's spec, and again once the brokers have that spec.
+fn applied_spec(object: &impl Topological) -> Value {
+    json!([
+        object.meta().generation,
+        object.meta().deletion_timestamp.is_some(),
+        object.true_condition(SYNCED).is_some(),
+        object.observed_generation()
+    ])
+}
 
 #[cfg(test)]
 mod tests {
@@ -288,5 +312,22 @@ mod tests {
             affected(Change::of(&changed, false), CHANGES_MAX + 1).await,
             "a b"
         );
+    }
+
+    #[test]
+    fn a_stream_affects_the_users_of_its_account_that_have_grants() {
+        let stream = document("Stream", "orders", "accountRef: {name: a}");
+        let stream: Stream = serde_json::from_value(stream).unwrap();
+        let mut changes = Changes::default();
+        changes.add(Change::of(&stream, false));
+        for (spec, expected) in [
+            ("accountRef: {name: a}, grants: {}", true),
+            ("accountRef: {name: b}, grants: {}", false),
+            ("accountRef: {name: a}", false),
+        ] {
+            let user: User = serde_json::from_value(document("User", "web", spec)).unwrap();
+            let found = is_affected(&World::default(), &user, &changes);
+            assert_eq!(found, expected, "{spec}");
+        }
     }
 }
