@@ -27,11 +27,9 @@ metadata:
 spec:
   accountRef:
     name: shop
-  permissions:
-    publish:
-      allow: ["orders.>"]
-    subscribe:
-      allow: ["_INBOX.>"]
+  grants:
+    streams:
+    - name: ORDERS
 ---
 apiVersion: weir.dev/v1
 kind: Stream

@@ -63,11 +63,22 @@ spec:
   accountRef:
     name: payments
   expiresAfter: 30d
-  permissions:
-    publish:
-      allow: ["payments.>"]
-    subscribe:
-      allow: ["_INBOX.>"]
+  # May only publish to this stream and receive replies.
+  grants:
+    streams:
+    - name: PAYMENTS
+---
+apiVersion: weir.dev/v1
+kind: Stream
+metadata:
+  name: payments
+spec:
+  accountRef:
+    name: payments
+  name: PAYMENTS
+  subjects: ["payments.>"]
+  limits:
+    maxBytes: 128Mi
 ---
 # A second account. It imports only settled payments, under a local subject.
 apiVersion: weir.dev/v1
