@@ -5,13 +5,11 @@
 //! - [`version`]: JWTs and deletions, and which of two is newer.
 //! - [`snapshot`]: compiles and installs a configuration, whose settings are a [`backend`].
 //! - [`saving`] and [`store`]: versions as files.
-//! - [`forgetting`]: the limit on deletions.
 //! - [`fetching`] and [`source`]: JWTs that are not known locally.
 //! - [`service`] and [`packs`]: the claims requests that users and other servers send in the system account.
 
 mod backend;
 mod fetching;
-mod forgetting;
 mod packs;
 mod saving;
 pub mod service;

@@ -2,13 +2,13 @@
 //!
 //! Release 0.4.0 skips a deletion, as it skips every token that is not an account JWT.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 use identity::jwt::AccountClaims;
 use pki::now_s;
 
 use crate::Resolver;
-use crate::version::{TokenHash, Version, hash_of};
+use crate::version::{TokenHash, Version, hash_of, token_hash};
 
 const DELETION_LABEL: &str = "deleted";
 /// A longer line is sent alone.
@@ -47,10 +47,16 @@ impl Resolver {
 
     /// Merges a pack from another server.
     pub(crate) fn merge(&self, pack: &str) {
+        let known: HashSet<TokenHash> = self.versions.read().values().map(|it| it.hash).collect();
         for (label, token) in pack.lines().filter_map(|line| line.split_once('|')) {
+            let token = token.trim();
+            // Most of a pack is known, and verifying it again would delay the pushes behind it.
+            if known.contains(&token_hash(token)) {
+                continue;
+            }
             let merged = match label {
                 DELETION_LABEL => self.accept_deletion(token).map(drop),
-                _ => self.merge_jwt(token.trim()),
+                _ => self.merge_jwt(token),
             };
             if let Err(error) = merged {
                 tracing::debug!("ignoring an account version from another server: {error:#}");

@@ -37,7 +37,7 @@ const PACK_QUEUE_GROUP: &str = "responder";
 
 /// Capacity of the request queue. Further requests are dropped and must be retried.
 const MAX_QUEUED_REQUESTS: usize = 1024;
-/// Interval between scans for expired JWT files and old deletions.
+/// Interval between scans for expired JWT files.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
 /// Interval between attempts to write the versions that are not stored yet.
 const SAVE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -147,10 +147,6 @@ impl ClaimsService {
                 .clone()
                 .repeat(EXPIRY_INTERVAL, Resolver::remove_expired);
             task_cpu::spawn("resolver", expire);
-            let forget = service
-                .clone()
-                .repeat(EXPIRY_INTERVAL, Resolver::forget_old_deletions);
-            task_cpu::spawn("resolver", forget);
             let save = service
                 .clone()
                 .repeat(SAVE_RETRY_INTERVAL, Resolver::save_pending);

@@ -126,14 +126,6 @@ impl Store {
         Ok(())
     }
 
-    /// Removes the file of a deletion. It does no harm if a power failure brings it back.
-    pub fn remove_deletion(&self, version: &Version) -> io::Result<()> {
-        match self.fs.remove_file(&self.deletion_file(version)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            outcome => outcome,
-        }
-    }
-
     /// Renames or removes the JWT of a deleted account. The caller syncs the directory.
     fn retire(&self, file: &Path) -> io::Result<()> {
         if !self.fs.exists(file)? {

@@ -34,7 +34,7 @@ impl Version {
             text: text.into(),
             issued_at_s: claims.issued_at_s,
             claims: Some(Arc::new(claims)),
-            hash: Sha256::digest(text).into(),
+            hash: token_hash(text),
             since: SystemTime::now(),
             is_saved: false,
         }
@@ -71,7 +71,7 @@ impl Version {
         if system_account.is_some_and(|system| accounts.iter().any(|name| name == system)) {
             bail!("not allowed to delete system account");
         }
-        let hash: TokenHash = Sha256::digest(text).into();
+        let hash = token_hash(text);
         let text: Arc<str> = text.into();
         let deletion = |account| Version {
             account,
@@ -104,6 +104,10 @@ impl Version {
         };
         rank(self) > rank(other)
     }
+}
+
+pub fn token_hash(text: &str) -> TokenHash {
+    Sha256::digest(text).into()
 }
 
 /// A hash that is equal for equal sets of versions. Over JWTs alone it is the hash that nats-server computes.

@@ -201,31 +201,33 @@ async fn a_deletion_is_stored_as_its_request_under_its_hash() {
 }
 
 #[tokio::test]
-async fn the_oldest_deletions_are_forgotten_unless_their_jwt_is_preloaded() {
-    let dir = tempfile::tempdir().unwrap();
-    let configured = preloading(
-        directory(&dir, DirectoryKind::Full),
-        &[(2, limited(2, 40, 1))],
-    );
-    let resolver = start(&configured).await.unwrap();
-    for request in [
-        deletion(&[5, 6], 10),
-        deletion(&[3, 4], 20),
-        deletion(&[2], 30),
-    ] {
-        resolver.delete(&request).unwrap();
+#[ignore = "slow: .ci/full test-models"]
+async fn every_one_of_many_deletions_is_kept_and_synchronized() {
+    const REQUESTS: u16 = 12_000;
+    let one = tempfile::tempdir().unwrap();
+    let other = tempfile::tempdir().unwrap();
+    let path = one.path().join("jwt");
+    std::fs::create_dir(&path).unwrap();
+    std::fs::write(path.join("oldest.deletion"), deletion(&[2], 10)).unwrap();
+    let signer = operator();
+    for number in 1..REQUESTS {
+        let mut entropy = [0; 32];
+        entropy[..2].copy_from_slice(&number.to_le_bytes());
+        let key = KeyPair::from_entropy(Kind::Account, entropy).public_key();
+        let request = deletion_claims(&signer, vec![key]).encode(&signer, EPOCH_S);
+        std::fs::write(path.join(format!("{number}.deletion")), request.unwrap()).unwrap();
     }
-    push(&resolver, &limited(4, 0, 1)).unwrap();
-    resolver.forget_deletions_beyond(1);
-    for resolver in [resolver, start(&configured).await.unwrap()] {
-        let is_deleted = |number| {
-            let version = resolver.version(&account(number));
-            version.is_some_and(|version| version.is_deletion())
-        };
-        assert_eq!(
-            [2, 3, 4, 5, 6].map(is_deleted),
-            [true, false, false, true, true]
-        );
-        assert_eq!(limit_of(&resolver, 4), Some(1));
+    let steady = open(directory(&one, DirectoryKind::Full)).await.unwrap();
+    let absent = open(directory(&other, DirectoryKind::Full)).await.unwrap();
+    push(&absent, &limited(2, 20, 1)).unwrap();
+    for (from, to) in [(&absent, &steady), (&steady, &absent)] {
+        for pack in from.packs() {
+            to.merge(&pack);
+        }
+    }
+    for resolver in [&steady, &absent] {
+        let deletions = resolver.select(Version::is_deletion);
+        assert_eq!(deletions.len(), usize::from(REQUESTS));
+        assert_eq!(limit_of(resolver, 2), None);
     }
 }
