@@ -1,7 +1,8 @@
 //! The refusal of an account JWT that is not newer than its account's deletion. It names the time of the deletion, so
 //! that the issuer can date its next JWT after it.
 
-const PREFIX: &str = "jwt must be re-issued after the deletion of its account at Unix time ";
+const PREFIX: &str = "the account was deleted after this jwt was issued; to restore it, issue its jwt again with any edit, \
+    such as `nsc edit account --name NAME --tag restored`, and push that; its issue time must be after Unix time ";
 
 /// The reason that a server gives for such a refusal.
 pub fn refusal(deleted_at_s: i64) -> String {

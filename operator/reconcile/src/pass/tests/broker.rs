@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
-use identity::jwt::AccountClaims;
+use identity::jwt::{AccountClaims, deletion};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
@@ -26,6 +26,8 @@ pub(super) struct FakeBroker {
     losses: AtomicUsize,
     requests: AtomicUsize,
     claims: Mutex<BTreeMap<String, String>>,
+    /// The times of the deletions that [`FakeBroker::delete_at`] made, by account.
+    deletions: Mutex<BTreeMap<String, i64>>,
     /// The configurations by `STREAM` or `STREAM.CONSUMER`.
     configs: Mutex<BTreeMap<String, Value>>,
     scheduling: Mutex<Value>,
@@ -45,6 +47,7 @@ impl FakeBroker {
             pushes: AtomicUsize::new(0),
             requests: AtomicUsize::new(0),
             claims: Mutex::default(),
+            deletions: Mutex::default(),
             configs: Mutex::default(),
             scheduling: Mutex::default(),
             capacity: Mutex::default(),
@@ -70,6 +73,14 @@ impl FakeBroker {
 
     pub(super) fn lose_claims(&self) {
         self.claims.lock().clear();
+    }
+
+    /// Deletes an account, and refuses its JWTs up to this issue time.
+    pub(super) fn delete_at(&self, account: &str, deleted_at_s: i64) {
+        self.claims.lock().remove(account);
+        self.deletions
+            .lock()
+            .insert(account.to_owned(), deleted_at_s);
     }
 
     pub(super) fn meddle(&self, name: &str, field: &str, value: Value) {
@@ -191,6 +202,11 @@ impl FakeBroker {
         let token = String::from_utf8(payload.to_vec()).expect("a text");
         let claims = AccountClaims::decode(&token).expect("a valid token");
         assert_eq!(claims.issuer, self.operator);
+        if let Some(&deleted_at_s) = self.deletions.lock().get(&claims.subject)
+            && claims.issued_at_s <= deleted_at_s
+        {
+            return json!({"error": {"code": 500, "description": deletion::refusal(deleted_at_s)}});
+        }
         self.pushes.fetch_add(1, Ordering::Relaxed);
         if !self.drops_updates.load(Ordering::Relaxed) {
             self.claims.lock().insert(claims.subject, token);

@@ -26,6 +26,25 @@ fn claims_are_pushed_only_when_their_content_changes() {
 }
 
 #[test]
+fn a_deleted_account_returns_in_one_pass_whatever_the_time_of_its_deletion() {
+    for skew_s in [-3600, -1, 0, 1, 3600] {
+        let world = World::new();
+        let set = read(ORDERS);
+        world.pass(&set);
+        let account = world.broker.account_keys().remove(0);
+        let deleted_at_s = world.clock.load(Ordering::Relaxed) + skew_s;
+        world.broker.delete_at(&account, deleted_at_s);
+        let report = world.pass(&set);
+        assert_eq!(
+            actions(&report),
+            [(Kind::Account, Action::Created)],
+            "{skew_s}"
+        );
+        assert!(world.broker.claims(&account).issued_at_s > deleted_at_s);
+    }
+}
+
+#[test]
 fn deleted_users_are_revoked() {
     let world = World::new();
     let set = read(ORDERS);
