@@ -180,8 +180,6 @@ impl Reloader {
         }
         tracing::info!("Reloaded server configuration ({})", new.config_digest);
         *configured = new;
-        drop(configured);
-        trust.resolver.save_pending();
         Ok(())
     }
 

@@ -50,7 +50,7 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
 
     snapshot.load(None).await?;
     let trust = Trust::open(&options, snapshot.logins, server_key).await?;
-    trust.resolver.save_pending();
+    trust.resolver.start_saving().await;
     let mut listeners = Listeners::reserve(&mut options).await?;
     let preparing = options.clone();
     let preparing = tokio::task::spawn_blocking(move || Import::prepare(&preparing));

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use async_nats::{Client, ConnectErrorKind, ConnectOptions};
 use e2e::{Broker, Cluster, Setup, until};
 use nkeys::KeyPair;
+use rustix::fs::{CWD, FileType, Mode, mknodat};
 use serde_json::{Value, json};
 
 use crate::link_config::credentials::{credentials, jwt, jwt_at};
@@ -153,6 +154,35 @@ async fn a_revocation_takes_effect_without_a_disk_and_is_stored_later() {
     .await;
     let file = path.join(format!("{}.jwt", keys.tenant.public_key()));
     assert_eq!(std::fs::read_to_string(file).unwrap(), keys.revoking(20));
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn pushes_and_reloads_take_effect_while_the_disk_hangs() {
+    let files = tempfile::tempdir().unwrap();
+    let keys = Keys::new();
+    let mut broker = keys.start(Setup::alone("solo", files.path()), FULL).await;
+    let path = directory(&broker.setup);
+    let tenant = keys.tenant.public_key();
+    // Opening a named pipe for reading blocks while it has no writer.
+    let file = path.join(format!("{tenant}.jwt"));
+    mknodat(CWD, &file, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0).unwrap();
+    let changes = [
+        (keys.open(10), true),
+        (keys.revoking(20), false),
+        (keys.open(30), true),
+    ];
+    for (token, is_admitted) in changes {
+        let response = keys.request(&broker, UPDATE, token).await;
+        assert_eq!(response["error"]["code"], 503, "{response}");
+        keys.expect(&broker, is_admitted).await;
+    }
+    let resolver = format!("{{ {FULL}, dir: {path:?} }}");
+    for (token, is_admitted) in [(keys.revoking(40), false), (keys.open(50), true)] {
+        broker.reconfigure(&keys.config(&resolver, &format!("{tenant}: {token:?}")));
+        keys.expect(&broker, is_admitted).await;
+    }
+    assert_eq!(broker.setup.json("/varz").await["unsaved_accounts"], 1);
 }
 
 #[tokio::test]

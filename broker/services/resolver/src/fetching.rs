@@ -118,7 +118,6 @@ impl Resolver {
             bail!("fetched JWT belongs to account {}", version.account);
         }
         let accepted = self.accept(version.clone());
-        self.save_pending();
         match self.version(account) {
             Some(active) if !active.is_deletion() => Ok(active),
             _ => accepted.map(|()| version),

@@ -4,11 +4,12 @@
 //!   JetStream apply their changes.
 //! - [`version`]: JWTs and deletions, and which of two is newer.
 //! - [`snapshot`]: compiles and installs a configuration, whose settings are a [`backend`].
-//! - [`saving`] and [`store`]: versions as files.
+//! - [`saving`], [`store`] and [`disk`]: versions as files.
 //! - [`fetching`] and [`source`]: JWTs that are not known locally.
 //! - [`service`] and [`packs`]: the claims requests that users and other servers send in the system account.
 
 mod backend;
+mod disk;
 mod fetching;
 mod packs;
 mod saving;
@@ -21,8 +22,9 @@ mod version;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use arc_swap::ArcSwap;
 use identity::authenticator::AccountLookup;
 use identity::jwt::{self, AccountClaims, GenericClaims};
@@ -32,8 +34,10 @@ use monitor::AccountToken;
 use parking_lot::{Mutex, RwLock};
 use pki::now_s;
 use sockets::SubscriptionId;
+use tokio::sync::Notify;
 
 use backend::Backend;
+use disk::DiskQueue;
 use fetching::Fetch;
 pub use snapshot::Snapshot;
 use source::Peers;
@@ -45,8 +49,10 @@ pub type CurrentRules = Arc<arc_swap::ArcSwap<identity::Authenticator>>;
 /// Called with an account's public key and its new claims, or with `None` when it is deleted.
 pub type ChangeListener = Box<dyn Fn(&str, Option<&AccountClaims>) + Send + Sync>;
 
-/// The context of a failed write, for the user who made the change.
-const NOT_STORED: &str = "the change is in effect but not stored yet, the server retries the write";
+/// How long a write may take before changes are reported as not stored. The operator waits 5 s for a response.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long one read may take before a reload continues without the directory.
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The account JWTs known to this server.
 pub struct Resolver {
@@ -59,8 +65,12 @@ pub struct Resolver {
     service_count: AtomicU64,
     /// The version in effect, by account.
     versions: RwLock<BTreeMap<String, Version>>,
-    /// Held during a change of the store, so that an older version cannot overwrite a newer one.
-    writing: Mutex<()>,
+    /// Wakes the task that saves changes.
+    changed: Notify,
+    /// Runs every change of the store, so that an older version cannot overwrite a newer one.
+    writes: DiskQueue,
+    /// Runs the reads of a reload, which do not wait for writes.
+    reads: DiskQueue,
     /// Locked for the whole of a change, so that listeners see changes in the order they were
     /// applied.
     listeners: Mutex<Vec<ChangeListener>>,
@@ -79,7 +89,9 @@ impl Resolver {
             subscriptions: Mutex::default(),
             service_count: AtomicU64::new(0),
             versions: RwLock::default(),
-            writing: Mutex::default(),
+            changed: Notify::new(),
+            writes: DiskQueue::new(WRITE_TIMEOUT),
+            reads: DiskQueue::new(READ_TIMEOUT),
             listeners: Mutex::default(),
             fetches: Mutex::default(),
             pinned_account_fails: AtomicU64::new(0),
@@ -149,6 +161,7 @@ impl Resolver {
             }
             versions.insert(account.clone(), version)
         };
+        self.changed.notify_one();
         if claims.is_some() || replaced.is_some_and(|replaced| !replaced.is_deletion()) {
             for listener in &*listeners {
                 listener(&account, claims.as_deref());
@@ -170,7 +183,7 @@ impl Resolver {
         }
     }
 
-    /// Puts a JWT from a user or another server into effect. The caller saves it.
+    /// Puts a JWT from a user or another server into effect.
     fn accept(&self, version: Version) -> anyhow::Result<()> {
         let active = self.version(&version.account);
         match &active {
@@ -200,7 +213,7 @@ impl Resolver {
     }
 
     /// Puts a deletion from a user or another server into effect for those of its accounts that have no newer
-    /// version. Returns all its accounts, which the caller saves.
+    /// version. Returns all its accounts.
     fn accept_deletion(&self, request: &str) -> anyhow::Result<Vec<String>> {
         let backend = self.backend();
         let system_account = backend.system_account.as_deref();
@@ -217,29 +230,25 @@ impl Resolver {
         Ok(accounts)
     }
 
-    /// Verifies, activates and saves a pushed JWT that has been decoded into `claims`.
+    /// Verifies and activates a pushed JWT that has been decoded into `claims`.
     fn push(&self, text: &str, claims: AccountClaims) -> anyhow::Result<()> {
         let claims = self.rules.load().accept_account(claims, now_s())?;
-        let account = claims.subject.clone();
-        self.accept(Version::new(text, claims))?;
-        self.save_all(&[account]).context(NOT_STORED)
+        self.accept(Version::new(text, claims))
     }
 
-    /// Deletes the accounts named in an operator's request and returns their number.
-    fn delete(&self, request: &str) -> anyhow::Result<usize> {
+    /// Deletes the accounts named in an operator's request and returns them.
+    fn delete(&self, request: &str) -> anyhow::Result<Vec<String>> {
         let expires_at_s = GenericClaims::decode(request)?.expires_at_s;
         if expires_at_s.is_some_and(|end| end <= now_s()) {
             bail!("delete claim is expired");
         }
         let accounts = self.accept_deletion(request)?;
-        let saved = self.save_all(&accounts);
         if let Some(account) = accounts.iter().find(|it| self.jwt(it).is_some()) {
             bail!(
                 "the jwt of account {account} is newer than the request, which must be re-issued"
             );
         }
-        saved.context(NOT_STORED)?;
-        Ok(accounts.len())
+        Ok(accounts)
     }
 }
 

@@ -62,7 +62,6 @@ impl Resolver {
                 tracing::debug!("ignoring an account version from another server: {error:#}");
             }
         }
-        self.save_pending();
     }
 
     /// A JWT that has expired still replaces an older one, which would otherwise keep its account open.

@@ -1,12 +1,21 @@
-//! Writes the versions that are in effect to the store. A version takes effect first, so a failing disk delays no
-//! revocation or deletion.
+//! Writes the versions that are in effect to the store. A version takes effect first, and only the response to its
+//! request waits for the write, so a disk that fails or hangs delays no revocation or deletion.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use pki::now_s;
+use tokio::time::Instant;
 
 use crate::Resolver;
+use crate::disk::is_hung;
 use crate::version::{TokenHash, Version};
+
+/// Interval between attempts to write the versions that are not stored yet.
+const SAVE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval between scans for expired JWT files.
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Resolver {
     /// The accounts whose version in effect is not stored yet.
@@ -19,9 +28,42 @@ impl Resolver {
         unsaved.map(|version| version.account.clone()).collect()
     }
 
-    /// Writes every version that is not stored yet, and logs a failure. The claims service repeats this periodically.
-    pub fn save_pending(&self) {
-        if let Err(error) = self.save_all(&self.unsaved_accounts()) {
+    /// Writes the versions that are not stored yet, and from then on every change in the background.
+    pub async fn start_saving(self: &Arc<Self>) {
+        self.save_pending().await;
+        task_cpu::spawn("resolver", self.clone().keep_saving());
+    }
+
+    async fn keep_saving(self: Arc<Self>) {
+        let mut scanned_at = Instant::now();
+        loop {
+            tokio::select! {
+                () = self.changed.notified() => {}
+                () = tokio::time::sleep(SAVE_RETRY_INTERVAL) => {}
+            }
+            self.save_pending().await;
+            if scanned_at.elapsed() >= EXPIRY_INTERVAL {
+                scanned_at = Instant::now();
+                if let Err(error) = self.remove_expired().await {
+                    tracing::warn!("cannot remove expired account JWTs: {error:#}");
+                }
+            }
+        }
+    }
+
+    /// Writes every version that is not stored yet, and logs a failure.
+    pub(crate) async fn save_pending(self: &Arc<Self>) {
+        let mut failure = None;
+        for account in self.unsaved_accounts() {
+            if let Err(error) = self.save(&account, Instant::now()).await {
+                let affects_all = is_hung(&error);
+                failure = Some(error);
+                if affects_all {
+                    break;
+                }
+            }
+        }
+        if let Some(error) = failure {
             tracing::error!(
                 accounts = self.unsaved_accounts().len(),
                 "account changes are in effect but not stored, retrying: {error:#}"
@@ -29,21 +71,28 @@ impl Resolver {
         }
     }
 
-    /// Writes the versions of these accounts, and returns the first failure after trying all.
-    pub(crate) fn save_all(&self, accounts: &[String]) -> anyhow::Result<()> {
-        let mut outcome = Ok(());
-        for account in accounts {
-            let saved = self.save(account);
-            outcome = outcome.and(saved);
+    /// Succeeds once the account's version in effect is stored, or if there is no store.
+    pub(crate) async fn save(
+        self: &Arc<Self>,
+        account: &str,
+        requested_at: Instant,
+    ) -> anyhow::Result<()> {
+        if self.backend().store.is_none() || self.unsaved(account).is_none() {
+            return Ok(());
         }
-        outcome
+        let resolver = self.clone();
+        let account = account.to_owned();
+        let write = move || resolver.write(&account);
+        self.writes.run(requested_at, write).await?
     }
 
-    fn save(&self, account: &str) -> anyhow::Result<()> {
-        let _writing = self.writing.lock();
+    fn unsaved(&self, account: &str) -> Option<Version> {
+        self.version(account).filter(|version| !version.is_saved)
+    }
+
+    fn write(&self, account: &str) -> anyhow::Result<()> {
         let backend = self.backend();
-        let unsaved = self.version(account).filter(|version| !version.is_saved);
-        let (Some(store), Some(version)) = (&backend.store, unsaved) else {
+        let (Some(store), Some(version)) = (&backend.store, self.unsaved(account)) else {
             return Ok(());
         };
         store.save(&version)?;
@@ -67,18 +116,20 @@ impl Resolver {
     }
 
     /// Removes the files of expired JWTs. The server keeps their claims in memory.
-    pub(crate) fn remove_expired(&self) {
-        let backend = self.backend();
-        let Some(store) = &backend.store else {
-            return;
-        };
+    async fn remove_expired(&self) -> anyhow::Result<()> {
         let now_s = now_s();
         let is_expired = |version: &Version| !version.is_deletion() && !version.is_live(now_s);
-        let _writing = self.writing.lock();
         for version in self.select(is_expired) {
-            if let Err(error) = store.remove_expired(&version) {
-                tracing::warn!("cannot remove expired account JWT: {error}");
-            }
+            let backend = self.backend();
+            let remove = move || {
+                if let Some(store) = &backend.store
+                    && let Err(error) = store.remove_expired(&version)
+                {
+                    tracing::warn!("cannot remove expired account JWT: {error}");
+                }
+            };
+            self.writes.run(Instant::now(), remove).await?;
         }
+        Ok(())
     }
 }

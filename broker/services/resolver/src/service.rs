@@ -4,11 +4,14 @@
 //! A resolver with a directory serves every request, except that a cache answers no lookups. One
 //! without applies updates only to accounts that it has, and keeps them until the server stops.
 
+mod confirming;
+
 use std::mem::take;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use anyhow::anyhow;
 use bytes::Bytes;
 use identity::jwt::{AccountClaims, GenericClaims, pieces};
 use monitor::Sources;
@@ -19,10 +22,12 @@ use serde::Serialize;
 use settings::placeholders::{self, Scope};
 use sockets::{Delivery, Hub, InterestWatcher, Publish, SubscriptionId};
 use tokio::sync::{Notify, mpsc};
+use tokio::time::Instant;
 
+use super::Resolver;
 use super::source::JWTS_SUBJECT;
 use super::version::{TokenHash, hash_of};
-use super::{NOT_STORED, Resolver};
+use confirming::{Change, Unconfirmed};
 
 /// Subject on which a server announces the hash of its JWTs. Servers with a different hash reply
 /// with their JWTs.
@@ -37,10 +42,8 @@ const PACK_QUEUE_GROUP: &str = "responder";
 
 /// Capacity of the request queue. Further requests are dropped and must be retried.
 const MAX_QUEUED_REQUESTS: usize = 1024;
-/// Interval between scans for expired JWT files.
-const EXPIRY_INTERVAL: Duration = Duration::from_secs(60);
-/// Interval between attempts to write the versions that are not stored yet.
-const SAVE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// Maximum number of responses that wait for the disk. Further changes are reported as not stored yet.
+const MAX_UNCONFIRMED_CHANGES: usize = 4096;
 /// Interval between fetches of the system account's JWT while it is missing.
 const BOOTSTRAP_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -87,13 +90,14 @@ struct Request {
     body: Bytes,
 }
 
-/// The result of an update or deletion: the account and a message.
-type Outcome = Result<(String, String), (String, String)>;
+/// The account that a response names, and its text.
+type Response = (String, String);
 
 const UPDATED: &str = "jwt updated";
 const SKIPPED: &str = "jwt update skipped";
 const FAILED: &str = "jwt update resulted in error";
 const INVALID: &str = "jwt validation failed";
+const NOT_STORED: &str = "the change is in effect but not stored yet, the server retries the write";
 
 impl ClaimsService {
     /// Starts the service, replacing the previous one.
@@ -143,14 +147,6 @@ impl ClaimsService {
             );
             subscriptions.push(service.subscribe_sync_replies(hub, &format!("{inbox}.*"), sender));
             task_cpu::spawn("resolver", service.clone().sync(inbox));
-            let expire = service
-                .clone()
-                .repeat(EXPIRY_INTERVAL, Resolver::remove_expired);
-            task_cpu::spawn("resolver", expire);
-            let save = service
-                .clone()
-                .repeat(SAVE_RETRY_INTERVAL, Resolver::save_pending);
-            task_cpu::spawn("resolver", save);
             task_cpu::spawn("resolver", service.clone().bootstrap());
         }
         *service.resolver.subscriptions.lock() = subscriptions;
@@ -225,17 +221,6 @@ impl ClaimsService {
         }
     }
 
-    /// Runs work that uses the disk at every interval.
-    async fn repeat(self: Arc<Self>, interval: Duration, work: fn(&Resolver)) {
-        while self.sleep_while_active(interval).await {
-            let resolver = self.resolver.clone();
-            // A panic is logged, and the next interval tries again.
-            tokio::task::spawn_blocking(move || work(&resolver))
-                .await
-                .ok();
-        }
-    }
-
     /// Polls for the system account's JWT until it is known.
     async fn bootstrap(self: Arc<Self>) {
         let Some(claims) = self.resolver.backend().bootstrap.clone() else {
@@ -266,18 +251,17 @@ impl ClaimsService {
         self.resolver.service_count.load(Ordering::Relaxed) == self.number
     }
 
-    fn handle(&self, request: &Request) {
+    /// Handles a request without using the disk. The response to a change is left to `queue`.
+    fn handle(&self, request: &Request, queue: &mpsc::Sender<Unconfirmed>) {
         let body = String::from_utf8_lossy(&request.body);
         let body = body.trim();
+        let respond = |changed| self.respond(&request.reply, changed, queue);
         match request.kind {
-            RequestKind::Update => {
-                let outcome = self.update(request.account.as_deref(), body);
-                self.report(&request.reply, outcome);
-            }
+            RequestKind::Update => respond(self.update(request.account.as_deref(), body)),
             RequestKind::Piece => {
                 let mut jwt = self.incoming.lock();
                 match pieces::append(&mut jwt, body) {
-                    Some(true) => self.report(&request.reply, self.update(None, &take(&mut *jwt))),
+                    Some(true) => respond(self.update(None, &take(&mut *jwt))),
                     Some(false) => self.reply(&request.reply, b""),
                     // The servers that have every piece respond, and the next sync fetches the JWT.
                     None => {
@@ -285,7 +269,7 @@ impl ClaimsService {
                     }
                 }
             }
-            RequestKind::Delete => self.report(&request.reply, self.delete(body)),
+            RequestKind::Delete => respond(self.delete(body)),
             RequestKind::List => self.list(&request.reply),
             RequestKind::Pack => self.pack(&request.reply, &request.body),
             RequestKind::Lookup if !self.resolver.backend().source.serves_lookups() => {}
@@ -310,7 +294,30 @@ impl ClaimsService {
         }
     }
 
-    fn update(&self, account: Option<&str>, jwt: &str) -> Outcome {
+    /// Reports a refusal at once, and queues the response to a change.
+    fn respond(
+        &self,
+        reply: &Bytes,
+        changed: Result<Change, Response>,
+        queue: &mpsc::Sender<Unconfirmed>,
+    ) {
+        match changed {
+            Ok(change) => {
+                let unconfirmed = Unconfirmed {
+                    change,
+                    reply: reply.clone(),
+                    made_at: Instant::now(),
+                };
+                if let Err(refused) = queue.try_send(unconfirmed) {
+                    let error = anyhow!("too many changes wait for the disk");
+                    self.conclude(refused.into_inner(), Err(error));
+                }
+            }
+            Err(refusal) => self.report(reply, Err(refusal)),
+        }
+    }
+
+    fn update(&self, account: Option<&str>, jwt: &str) -> Result<Change, Response> {
         let account_label = account.unwrap_or("n/a");
         let failed = |account: &str, error: &dyn std::fmt::Display| {
             (account.to_owned(), format!("{FAILED} - {error}"))
@@ -320,10 +327,16 @@ impl ClaimsService {
         if account.is_some_and(|account| account != subject) {
             return Err(failed(account_label, &"subject does not match jwt content"));
         }
+        let change = |success: &str| Change {
+            accounts: vec![subject.clone()],
+            label: subject.clone(),
+            success: success.to_owned(),
+            failure: FAILED.to_owned(),
+        };
         let known = self.resolver.version(subject);
         let is_used = *subject == self.system_account || known.is_some();
         if self.resolver.backend().store.is_none() && !is_used {
-            return Ok((subject.clone(), SKIPPED.to_owned()));
+            return Ok(change(SKIPPED));
         }
         let faults = claims.faults();
         if !faults.is_empty() {
@@ -339,21 +352,24 @@ impl ClaimsService {
                 .check_mappings(|text| placeholders::expand(text, Scope::Account(subject)))
                 .map_err(|fault| (subject.clone(), format!("{INVALID} - {fault}")))?;
         }
-        let saved = self.resolver.push(jwt, claims.clone());
-        saved.map_err(|error| failed(subject, &format_args!("{error:#}")))?;
+        let pushed = self.resolver.push(jwt, claims.clone());
+        pushed.map_err(|error| failed(subject, &format_args!("{error:#}")))?;
         self.resolver.fetch_exporters(&claims);
-        Ok((claims.subject, UPDATED.to_owned()))
+        Ok(change(UPDATED))
     }
 
-    fn delete(&self, request: &str) -> Outcome {
+    fn delete(&self, request: &str) -> Result<Change, Response> {
+        let claims = GenericClaims::decode(request);
+        let by = claims.map(|claims| claims.subject).unwrap_or_default();
+        let failure = format!("delete accounts request by {by} failed");
         match self.resolver.delete(request) {
-            Ok(count) => Ok((String::new(), format!("deleted {count} accounts"))),
-            Err(error) => {
-                let claims = GenericClaims::decode(request);
-                let by = claims.map(|claims| claims.subject).unwrap_or_default();
-                let reason = format!("delete accounts request by {by} failed - {error:#}");
-                Err((String::new(), reason))
-            }
+            Ok(accounts) => Ok(Change {
+                success: format!("deleted {} accounts", accounts.len()),
+                accounts,
+                label: String::new(),
+                failure,
+            }),
+            Err(error) => Err((String::new(), format!("{failure} - {error:#}"))),
         }
     }
 
@@ -382,7 +398,7 @@ impl ClaimsService {
         self.reply(reply, b"");
     }
 
-    fn report(&self, reply: &[u8], outcome: Outcome) {
+    fn report(&self, reply: &[u8], outcome: Result<Response, Response>) {
         match &outcome {
             Ok((account, message)) => tracing::debug!(account, "{message}"),
             Err((account, reason)) => tracing::error!(account, "{reason}"),
@@ -431,11 +447,14 @@ impl ClaimsService {
     }
 }
 
-/// Handles requests one at a time on a blocking thread, because JWTs are written to disk.
+/// Handles requests one at a time on a blocking thread, because verifying and applying JWTs can take long.
 async fn handle_requests(service: Arc<ClaimsService>, mut requests: mpsc::Receiver<Request>) {
+    let (queue, unconfirmed) = mpsc::channel(MAX_UNCONFIRMED_CHANGES);
+    task_cpu::spawn("resolver", service.clone().confirm_changes(unconfirmed));
     while let Some(request) = requests.recv().await {
         let service = service.clone();
-        let handling = tokio::task::spawn_blocking(move || service.handle(&request));
+        let queue = queue.clone();
+        let handling = tokio::task::spawn_blocking(move || service.handle(&request, &queue));
         // A panic is logged and loses only this response.
         handling.await.ok();
     }

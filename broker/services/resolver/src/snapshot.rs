@@ -11,10 +11,11 @@ use identity::Authenticator;
 use identity::jwt::{self, AccountClaims};
 use pki::now_s;
 use settings::Options;
+use tokio::time::Instant;
 
 use crate::Resolver;
 use crate::backend::Backend;
-use crate::store::StoredToken;
+use crate::store::{Store, StoredToken};
 use crate::version::{TokenHash, Version};
 
 /// A validated resolver configuration with its JWTs, ready to be installed.
@@ -128,7 +129,11 @@ impl Snapshot {
             None => store.create()?,
         }
         let is_in_use = previous.is_some_and(|it| it.directory() == backend.directory());
-        match store.read() {
+        let tokens = match running {
+            Some(running) if is_in_use => running.read_again(store).await,
+            _ => store.read(),
+        };
+        match tokens {
             Ok(tokens) => {
                 for token in tokens {
                     let file = token.path.clone();
@@ -137,7 +142,7 @@ impl Snapshot {
                     }
                 }
             }
-            // Its versions are in memory, and a failing disk must not block the withdrawals in the configuration.
+            // Its versions are in memory, and a failing or hung disk must not block the withdrawals in the configuration.
             Err(error) if is_in_use => tracing::warn!("cannot read account JWTs: {error:#}"),
             Err(error) => return Err(error),
         }
@@ -172,7 +177,23 @@ impl Snapshot {
 }
 
 impl Resolver {
-    /// Puts a snapshot into effect without using the disk; [`Resolver::save_pending`] writes the changes. Updates that
+    /// Every token in the directory in use. Each read has its own timeout, so that any number of files can be read.
+    async fn read_again(&self, store: &Store) -> anyhow::Result<Vec<StoredToken>> {
+        let listed = store.clone();
+        let files = self
+            .reads
+            .run(Instant::now(), move || listed.files())
+            .await??;
+        let mut tokens = Vec::new();
+        for file in files {
+            let store = store.clone();
+            let read = move || store.token(file);
+            tokens.push(self.reads.run(Instant::now(), read).await?);
+        }
+        Ok(tokens)
+    }
+
+    /// Puts a snapshot into effect without using the disk; the changes are written in the background. Updates that
     /// arrived since it was compiled are kept. Returns whether the resolver's type changed, which requires a new
     /// [`crate::service::ClaimsService`].
     pub fn install(&self, snapshot: Snapshot) -> bool {
@@ -201,6 +222,7 @@ impl Resolver {
             let is_changed = entry.is_changed;
             self.activate(entry.version, |_| is_changed);
         }
+        self.changed.notify_one();
         !previous.has_type_of(&backend)
     }
 }

@@ -19,6 +19,7 @@ const JWT_EXTENSION: &str = "jwt";
 const DELETION_EXTENSION: &str = "deletion";
 
 /// A directory of account versions, and its settings.
+#[derive(Clone)]
 pub struct Store {
     fs: Arc<dyn FileSystem>,
     pub directory: PathBuf,
@@ -69,32 +70,40 @@ impl Store {
             .with_context(|| self.label())
     }
 
-    /// Every token in the directory. A directory that does not exist has none.
+    /// Every token in a directory that this server has not used yet.
     pub fn read(&self) -> anyhow::Result<Vec<StoredToken>> {
+        let files = self.files()?;
+        // A killed process may have left a rename unsynced. Read-only mounts can refuse the sync.
+        if let Err(error) = self.fs.sync_dir(&self.directory)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!(directory = %self.directory.display(), %error, "cannot sync the resolver directory");
+        }
+        Ok(files.into_iter().map(|path| self.token(path)).collect())
+    }
+
+    /// The files that hold tokens. A directory that does not exist has none.
+    pub fn files(&self) -> anyhow::Result<Vec<PathBuf>> {
         let entries = match self.fs.read_dir(&self.directory) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             entries => entries.with_context(|| self.label())?,
         };
-        // A killed process may have left a rename unsynced. Read-only mounts can refuse the sync.
-        if let Err(error) = self.fs.sync_dir(&self.directory) {
-            tracing::warn!(directory = %self.directory.display(), %error, "cannot sync the resolver directory");
+        let paths = entries
+            .into_iter()
+            .map(|entry| self.directory.join(entry.name));
+        let is_token = |path: &PathBuf| {
+            has_extension(path, JWT_EXTENSION) || has_extension(path, DELETION_EXTENSION)
+        };
+        Ok(paths.filter(is_token).collect())
+    }
+
+    /// Reads one of the [`Store::files`].
+    pub fn token(&self, path: PathBuf) -> StoredToken {
+        StoredToken {
+            is_deletion: has_extension(&path, DELETION_EXTENSION),
+            text: self.read_token(&path),
+            path,
         }
-        let mut tokens = Vec::new();
-        for entry in entries {
-            let path = self.directory.join(entry.name);
-            let is_deletion = match path.extension().and_then(|extension| extension.to_str()) {
-                Some(JWT_EXTENSION) => false,
-                Some(DELETION_EXTENSION) => true,
-                _ => continue,
-            };
-            let text = self.read_token(&path);
-            tokens.push(StoredToken {
-                path,
-                is_deletion,
-                text,
-            });
-        }
-        Ok(tokens)
     }
 
     /// Stores a version durably.
@@ -161,6 +170,10 @@ impl Store {
     fn label(&self) -> String {
         format!("resolver directory {}", self.directory.display())
     }
+}
+
+fn has_extension(path: &Path, extension: &str) -> bool {
+    path.extension().is_some_and(|actual| actual == extension)
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
 mod deletions;
+mod disks;
 mod reloads;
 
 use engine::Running;
@@ -12,6 +13,7 @@ use sockets::{Hub, RouteUrl};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 
 use super::*;
 use crate::backend::SYNC_INTERVAL;
@@ -51,7 +53,7 @@ async fn prepare(settings: &Options, running: Option<&Resolver>) -> anyhow::Resu
 async fn start(settings: &Options) -> anyhow::Result<Arc<Resolver>> {
     let snapshot = prepare(settings, None).await?;
     let resolver = Resolver::new(Arc::new(ArcSwap::from_pointee(rules())), snapshot);
-    resolver.save_pending();
+    resolver.save_pending().await;
     Ok(resolver)
 }
 
@@ -60,9 +62,9 @@ async fn open(resolver: options::Resolver) -> anyhow::Result<Arc<Resolver>> {
 }
 
 /// Returns whether the resolver's type changed.
-async fn reload(resolver: &Resolver, settings: &Options) -> anyhow::Result<bool> {
-    let is_retyped = resolver.install(prepare(settings, Some(resolver)).await?);
-    resolver.save_pending();
+async fn reload(resolver: &Arc<Resolver>, settings: &Options) -> anyhow::Result<bool> {
+    let is_retyped = resolver.install(prepare(settings, Some(&**resolver)).await?);
+    resolver.save_pending().await;
     Ok(is_retyped)
 }
 
@@ -104,6 +106,7 @@ async fn saved_jwts_persist_and_merging_ignores_older_ones() {
     resolver.merge(&format!("{}|{}\nnonsense", account(2), with_limit(4, 5)));
     assert_eq!(limit_of(&resolver, 2), Some(4));
 
+    resolver.save_pending().await;
     let again = open(directory(&dir, DirectoryKind::Full)).await.unwrap();
     assert_eq!(limit_of(&again, 2), Some(4));
     assert_eq!(again.hash(), resolver.hash());
@@ -201,13 +204,45 @@ async fn member(id: &str, resolver: &Arc<Resolver>) -> (Arc<Hub>, RouteUrl) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let serving = hub.clone();
-    tokio::spawn(async move { serving.routes.serve(listener).await });
+    tokio::spawn(async move {
+        // Responses name the server, and the service holds its sources only weakly.
+        let _sources = sources;
+        serving.routes.serve(listener).await
+    });
     let url = RouteUrl {
         host: address.ip().to_string(),
         port: address.port(),
         user: None,
     };
     (hub, url)
+}
+
+/// The payloads that arrive on a subject of the system account.
+fn subscribe(hub: &Hub, subject: &str) -> mpsc::UnboundedReceiver<String> {
+    let (sender, payloads) = mpsc::unbounded_channel();
+    let collect = move |message: &sockets::Delivery<'_>| {
+        let payload = String::from_utf8_lossy(message.payload());
+        sender.send(payload.into_owned()).ok();
+    };
+    hub.router
+        .subscribe(&account(99), subject, None, Arc::new(collect));
+    payloads
+}
+
+/// Sends a request in the system account. Its responses go to `inbox`.
+fn request(hub: &Hub, subject: &str, payload: &str) {
+    let request = sockets::Publish {
+        subject: subject.as_bytes(),
+        reply: &b"inbox"[..],
+        payload: payload.as_bytes(),
+        ..sockets::Publish::default()
+    };
+    hub.router
+        .publish(&hub.router.account(&account(99)), &request);
+}
+
+fn lookup_subject(number: u8) -> String {
+    format!("$SYS.REQ.ACCOUNT.{}.CLAIMS.LOOKUP", account(number))
 }
 
 #[tokio::test]
@@ -256,7 +291,7 @@ async fn a_lone_server_looks_accounts_up_with_a_system_client() {
             };
             router.publish(request.account, &response);
         };
-        let subject = format!("$SYS.REQ.ACCOUNT.{}.CLAIMS.LOOKUP", account(2));
+        let subject = lookup_subject(2);
         hub.router
             .subscribe(&account(99), &subject, None, Arc::new(respond));
         assert!(resolver.fetch(&account(2)).await);
@@ -309,6 +344,7 @@ async fn an_expired_jwt_from_a_peer_replaces_only_an_older_one() {
     let expiry_of = |number| resolver.account(&account(number)).unwrap().expires_at_s;
     assert_eq!([2, 3].map(expiry_of), [Some(EPOCH_S), None]);
     assert_eq!(limit_of(&resolver, 4), None);
+    resolver.save_pending().await;
     let restarted = open(directory(&dir, DirectoryKind::Full)).await.unwrap();
     assert_eq!(limit_of(&restarted, 2), None);
 }

@@ -39,10 +39,10 @@ async fn operators_delete_accounts() {
         outdated.to_string().contains("newer than the request"),
         "{outdated}"
     );
-    assert_eq!(resolver.delete(&deletion(&[], 0)).unwrap(), 0);
+    assert!(resolver.delete(&deletion(&[], 0)).unwrap().is_empty());
     assert_eq!(limit_of(&resolver, 2), Some(1));
 
-    assert_eq!(resolver.delete(&deletion(&[2], 0)).unwrap(), 1);
+    assert_eq!(resolver.delete(&deletion(&[2], 0)).unwrap(), [account(2)]);
     assert_eq!(limit_of(&resolver, 2), None);
     let refused = push(&resolver, &limited(2, 0, 1)).unwrap_err().to_string();
     assert_eq!(identity::jwt::deletion::time_in(&refused), Some(EPOCH_S));
@@ -86,7 +86,9 @@ async fn servers_agree_on_the_newest_versions_whatever_they_missed() {
             directory(&dirs[1], DirectoryKind::Cache),
         ];
         for (change, server) in changes.iter().zip(configured.iter().cycle()) {
-            open(server.clone()).await.unwrap().merge(change);
+            let resolver = open(server.clone()).await.unwrap();
+            resolver.merge(change);
+            resolver.save_pending().await;
         }
         let full = open(configured[0].clone()).await.unwrap();
         let cache = open(configured[1].clone()).await.unwrap();
@@ -94,6 +96,7 @@ async fn servers_agree_on_the_newest_versions_whatever_they_missed() {
             for pack in from.packs() {
                 to.merge(&pack);
             }
+            to.save_pending().await;
         }
         for server in configured {
             let restarted = open(server).await.unwrap();
@@ -138,17 +141,18 @@ async fn changes_take_effect_without_a_disk_and_are_stored_later() {
     for number in 2..=4 {
         push(&resolver, &limited(number, 10, 1)).unwrap();
     }
+    resolver.save_pending().await;
     let path = dir.path().join("jwt");
     let away = dir.path().join("away");
     std::fs::rename(&path, &away).unwrap();
     std::fs::write(&path, "").unwrap();
     // The JWT is of the same second as the stored one. Repeating its push must not report it as stored.
     for _ in 0..2 {
-        let error = push(&resolver, &limited(2, 10, 2)).unwrap_err();
-        assert_eq!(error.to_string(), NOT_STORED);
+        push(&resolver, &limited(2, 10, 2)).unwrap();
+        assert!(resolver.save(&account(2), Instant::now()).await.is_err());
     }
-    let error = resolver.delete(&deletion(&[3], 0)).unwrap_err();
-    assert_eq!(error.to_string(), NOT_STORED);
+    resolver.delete(&deletion(&[3], 0)).unwrap();
+    assert!(resolver.save(&account(3), Instant::now()).await.is_err());
     resolver.merge(&format!("{}|{}", account(4), limited(4, 0, 2)));
     reload(&resolver, &configured).await.unwrap();
     assert_eq!(limits(&resolver), [Some(2), None, Some(2)]);
@@ -192,6 +196,7 @@ async fn a_deletion_is_stored_as_its_request_under_its_hash() {
     let resolver = open(directory(&dir, DirectoryKind::Full)).await.unwrap();
     let request = deletion(&[2, 3], 0);
     resolver.delete(&request).unwrap();
+    resolver.save_pending().await;
     let hash: [u8; 32] = Sha256::digest(&request).into();
     let name = hash.map(|byte| format!("{byte:02x}")).concat();
     let path = dir.path().join("jwt");

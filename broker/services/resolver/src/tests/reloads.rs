@@ -62,6 +62,7 @@ async fn changes_between_compiling_and_installing_are_kept() {
     for number in 2..=4 {
         push(&resolver, &limited(number, 10, 1)).unwrap();
     }
+    resolver.save_pending().await;
     let snapshot = prepare(&configured, Some(&*resolver)).await.unwrap();
     push(&resolver, &limited(2, 10, 2)).unwrap();
     push(&resolver, &limited(3, 0, 2)).unwrap();
@@ -79,6 +80,7 @@ async fn each_file_affects_only_its_own_account() {
     for number in 2..=4 {
         push(&resolver, &limited(number, 10, 1)).unwrap();
     }
+    resolver.save_pending().await;
     std::fs::write(file(&dir, 2), "corrupt").unwrap();
     std::fs::write(file(&dir, 3), limited(3, 20, 2)).unwrap();
     std::fs::write(file(&dir, 4), limited(4, 10, 2)).unwrap();
