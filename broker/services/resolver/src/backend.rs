@@ -65,6 +65,7 @@ impl Backend {
 
     pub fn has_type_of(&self, other: &Backend) -> bool {
         discriminant(&self.source) == discriminant(&other.source)
+            && self.source.is_cache() == other.source.is_cache()
     }
 
     pub fn directory(&self) -> Option<&Path> {

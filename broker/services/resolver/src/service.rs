@@ -1,8 +1,9 @@
 //! The claims service of the system account. Users push, list and delete account JWTs through it,
 //! and servers synchronize them.
 //!
-//! A resolver with a directory serves every request, except that a cache answers no lookups. One
-//! without applies updates only to accounts that it has, and keeps them until the server stops.
+//! A resolver with a directory serves every request, except that a cache serves no lookups and
+//! no packs. One without applies updates only to accounts that it has, and keeps them until the
+//! server stops.
 
 mod confirming;
 
@@ -37,6 +38,8 @@ const SYNC_SUBJECT: &str = "$SYS._CLAIMS.STATE";
 /// one may have had no route back yet.
 const ARRIVED: &str = "ARRIVED";
 const ROUTINE: &str = "ROUTINE";
+/// Subject of a request for all JWTs.
+const PACK_SUBJECT: &str = "$SYS.REQ.CLAIMS.PACK";
 /// Queue group that makes only one server respond to a request for all JWTs.
 const PACK_QUEUE_GROUP: &str = "responder";
 
@@ -164,7 +167,11 @@ impl ClaimsService {
                 (pieces::SUBJECT, RequestKind::Piece),
                 ("$SYS.REQ.CLAIMS.DELETE", RequestKind::Delete),
                 ("$SYS.REQ.CLAIMS.LIST", RequestKind::List),
-                ("$SYS.REQ.CLAIMS.PACK", RequestKind::Pack),
+            ]);
+        }
+        if backend.source.is_full() {
+            subjects.extend([
+                (PACK_SUBJECT, RequestKind::Pack),
                 ("$SYS.REQ.ACCOUNT.*.CLAIMS.LOOKUP", RequestKind::Lookup),
             ]);
         }
@@ -272,7 +279,6 @@ impl ClaimsService {
             RequestKind::Delete => respond(self.delete(body)),
             RequestKind::List => self.list(&request.reply),
             RequestKind::Pack => self.pack(&request.reply, &request.body),
-            RequestKind::Lookup if !self.resolver.backend().source.serves_lookups() => {}
             RequestKind::Lookup => {
                 let account = request.account.as_deref().unwrap_or_default();
                 // An empty response means that there is no such account.

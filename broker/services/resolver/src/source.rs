@@ -27,9 +27,9 @@ pub enum Source {
     /// The other servers that share the system account.
     Servers {
         timeout: Duration,
-        /// Whether this server responds to lookups, including its own. A cache does not: it may have missed updates, and
-        /// its empty response could end a lookup before the server that has the JWT responds.
-        serves_lookups: bool,
+        /// Whether this is a full resolver. A cache may have missed accounts and updates, so it responds neither to lookups
+        /// nor to requests for all JWTs: the requester would take its response for that of a full resolver.
+        is_full: bool,
     },
 }
 
@@ -58,7 +58,7 @@ impl Source {
             None | Some(Resolver::Memory) => Source::Memory,
             Some(Resolver::Directory { kind, timeout, .. }) => Source::Servers {
                 timeout: timeout.unwrap_or(TIMEOUT),
-                serves_lookups: *kind == DirectoryKind::Full,
+                is_full: *kind == DirectoryKind::Full,
             },
             Some(Resolver::Url(url)) => Source::Url(Box::new(Endpoint::new(url, settings)?)),
         })
@@ -72,14 +72,12 @@ impl Source {
         Ok(())
     }
 
-    pub fn serves_lookups(&self) -> bool {
-        matches!(
-            self,
-            Source::Servers {
-                serves_lookups: true,
-                ..
-            }
-        )
+    pub fn is_full(&self) -> bool {
+        matches!(self, Source::Servers { is_full: true, .. })
+    }
+
+    pub fn is_cache(&self) -> bool {
+        matches!(self, Source::Servers { is_full: false, .. })
     }
 
     /// Fetches the JWT of an account.
@@ -87,10 +85,9 @@ impl Source {
         let jwt = match self {
             Source::Memory => bail!("account is not configured"),
             Source::Url(endpoint) => endpoint.get(account).await?,
-            Source::Servers {
-                timeout,
-                serves_lookups,
-            } => peers.fetch(account, *timeout, *serves_lookups).await?,
+            Source::Servers { timeout, is_full } => {
+                peers.fetch(account, *timeout, *is_full).await?
+            }
         };
         Ok(std::str::from_utf8(&jwt)?.to_owned())
     }
@@ -166,9 +163,8 @@ impl Peers {
             .account(system_account)
             .matches(subject.as_bytes());
         let subscribers = matches.plain().count() + matches.queues().count();
-        // One of the subscriptions is this server's.
-        let has_other_subscriber = subscribers > 1;
         let own = usize::from(responds_itself);
+        let has_other_subscriber = subscribers > own;
         let expected = own + others.max(usize::from(has_other_subscriber));
         if expected == own {
             bail!("account jwt not found");

@@ -299,35 +299,26 @@ async fn a_lone_server_looks_accounts_up_with_a_system_client() {
 }
 
 #[tokio::test]
-async fn only_a_full_resolver_serves_lookups() {
+async fn only_a_full_resolver_serves_lookups_and_packs() {
     for kind in [DirectoryKind::Cache, DirectoryKind::Full] {
         let dir = tempfile::tempdir().unwrap();
         let resolver = open(directory(&dir, kind)).await.unwrap();
         let token = jwt(2, 0, |_| {});
         push(&resolver, &token).unwrap();
         let (hub, _) = member("N1", &resolver).await;
-        let (sender, mut responses) = mpsc::unbounded_channel();
-        let collect = move |response: &sockets::Delivery<'_>| {
-            sender.send(response.payload().to_vec()).ok();
-        };
-        hub.router
-            .subscribe(&account(99), "inbox", None, Arc::new(collect));
-        // Requests are handled in order, so the pack comes first only if the lookup has no response.
-        let lookup = format!("$SYS.REQ.ACCOUNT.{}.CLAIMS.LOOKUP", account(2));
-        for subject in [lookup.as_str(), "$SYS.REQ.CLAIMS.PACK"] {
-            let request = sockets::Publish {
-                subject: subject.as_bytes(),
-                reply: &b"inbox"[..],
-                ..sockets::Publish::default()
-            };
-            hub.router
-                .publish(&hub.router.account(&account(99)), &request);
+        let mut responses = subscribe(&hub, "inbox");
+        request(&hub, &lookup_subject(2), "");
+        request(&hub, "$SYS.REQ.CLAIMS.PACK", "");
+        request(&hub, "$SYS.REQ.CLAIMS.LIST", "");
+        if kind == DirectoryKind::Full {
+            let line = format!("{}|{token}", account(2));
+            for expected in [token, line, String::new()] {
+                assert_eq!(responses.recv().await, Some(expected));
+            }
         }
-        let expected = match kind {
-            DirectoryKind::Full => token,
-            DirectoryKind::Cache => format!("{}|{token}", account(2)),
-        };
-        assert_eq!(responses.recv().await, Some(expected.into_bytes()));
+        // Requests are handled in order, so the list shows that the others have no further response.
+        let list = responses.recv().await.unwrap();
+        assert!(list.starts_with(r#"{"data":["#), "{list}");
     }
 }
 

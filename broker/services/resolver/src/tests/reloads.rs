@@ -105,7 +105,7 @@ async fn a_reload_can_replace_the_backend() {
     let known = || [1, 2, 3].map(|number| limit_of(&resolver, number).is_some());
 
     let cache = settings(directory(&other, DirectoryKind::Cache));
-    assert!(!reload(&resolver, &cache).await.unwrap());
+    assert!(reload(&resolver, &cache).await.unwrap());
     assert_eq!(known(), [true, true, false]);
     assert!(file(&other, 1).exists());
 
