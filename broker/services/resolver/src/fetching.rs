@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use anyhow::bail;
 use futures::FutureExt;
@@ -69,8 +70,9 @@ impl Resolver {
     /// Polls for an account that is expected to appear. A failed fetch is not logged.
     pub(crate) async fn poll(&self, account: &str) {
         let backend = self.backend();
+        let requested_at = SystemTime::now();
         if let Ok(jwt) = backend.source.fetch(&self.peers, account).await
-            && let Err(error) = self.accept_fetched(account, &jwt)
+            && let Err(error) = self.accept_fetched(account, &jwt, requested_at)
         {
             tracing::warn!(account, "ignoring account JWT: {error:#}");
         }
@@ -97,8 +99,9 @@ impl Resolver {
 
     async fn fetch_one(&self, account: &str) -> Option<Arc<AccountClaims>> {
         let backend = self.backend();
+        let requested_at = SystemTime::now();
         let fetched = backend.source.fetch(&self.peers, account).await;
-        match fetched.and_then(|jwt| self.accept_fetched(account, &jwt)) {
+        match fetched.and_then(|jwt| self.accept_fetched(account, &jwt, requested_at)) {
             Ok(version) => {
                 self.peers
                     .broadcast(&packs_of(std::slice::from_ref(&version)));
@@ -112,12 +115,17 @@ impl Resolver {
     }
 
     /// Returns the JWT that is in effect afterwards, which may be a newer one.
-    fn accept_fetched(&self, account: &str, jwt: &str) -> anyhow::Result<Version> {
+    fn accept_fetched(
+        &self,
+        account: &str,
+        jwt: &str,
+        requested_at: SystemTime,
+    ) -> anyhow::Result<Version> {
         let version = Version::of_jwt(jwt, &self.rules.load(), now_s())?;
         if version.account != account {
             bail!("fetched JWT belongs to account {}", version.account);
         }
-        let accepted = self.accept(version.clone());
+        let accepted = self.accept_from_full(version.clone(), requested_at);
         match self.version(account) {
             Some(active) if !active.is_deletion() => Ok(active),
             _ => accepted.map(|()| version),

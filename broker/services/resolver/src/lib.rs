@@ -3,12 +3,14 @@
 //! - This module: the version of each account that is in effect. Logins are validated against these, and the hub and
 //!   JetStream apply their changes.
 //! - [`version`]: JWTs and deletions, and which of two is newer.
+//! - [`deleting`]: deletions, and the provisional ones of a cache.
 //! - [`snapshot`]: compiles and installs a configuration, whose settings are a [`backend`].
 //! - [`saving`], [`store`] and [`disk`]: versions as files.
 //! - [`fetching`] and [`source`]: JWTs that are not known locally.
 //! - [`service`] and [`packs`]: the claims requests that users and other servers send in the system account.
 
 mod backend;
+mod deleting;
 mod disk;
 mod fetching;
 mod packs;
@@ -27,7 +29,7 @@ use std::time::Duration;
 use anyhow::bail;
 use arc_swap::ArcSwap;
 use identity::authenticator::AccountLookup;
-use identity::jwt::{self, AccountClaims, GenericClaims};
+use identity::jwt::{self, AccountClaims};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use monitor::AccountToken;
@@ -145,19 +147,31 @@ impl Resolver {
         }
     }
 
-    /// Puts a version into effect and notifies the listeners, unless the account has this or a newer one. Between JWTs
-    /// of the same second, `wins_tie` decides. Returns whether the version in effect changed.
+    /// Puts a version into effect, unless the account has this or a newer one. Between JWTs of the same second,
+    /// `wins_tie` decides. Returns whether the version in effect changed.
     fn activate(&self, version: Version, wins_tie: impl FnOnce(&Version) -> bool) -> bool {
+        self.replace_if(version, |active, version| {
+            let is_outdated = active.hash == version.hash || active.supersedes(version);
+            active.is_confirmed_by(version)
+                || !is_outdated && (version.supersedes(active) || wins_tie(active))
+        })
+    }
+
+    /// Puts a version into effect and notifies the listeners, if the account has none or `replaces(active, version)`.
+    fn replace_if(
+        &self,
+        version: Version,
+        replaces: impl FnOnce(&Version, &Version) -> bool,
+    ) -> bool {
         let listeners = self.listeners.lock();
         let account = version.account.clone();
         let claims = version.claims.clone();
         let replaced = {
             let mut versions = self.versions.write();
-            if let Some(active) = versions.get(&account) {
-                let is_outdated = active.hash == version.hash || active.supersedes(&version);
-                if is_outdated || !(version.supersedes(active) || wins_tie(active)) {
-                    return false;
-                }
+            if let Some(active) = versions.get(&account)
+                && !replaces(active, &version)
+            {
+                return false;
             }
             versions.insert(account.clone(), version)
         };
@@ -212,43 +226,10 @@ impl Resolver {
         live.count() >= limit
     }
 
-    /// Puts a deletion from a user or another server into effect for those of its accounts that have no newer
-    /// version. Returns all its accounts.
-    fn accept_deletion(&self, request: &str) -> anyhow::Result<Vec<String>> {
-        let backend = self.backend();
-        let system_account = backend.system_account.as_deref();
-        let versions = Version::of_deletion(request, &self.rules.load(), system_account, now_s())?;
-        let store = backend.store.as_ref();
-        if store.is_some_and(|store| !store.allows_deletion) {
-            bail!("delete must be enabled in server config");
-        }
-        let mut accounts = Vec::new();
-        for version in versions {
-            accounts.push(version.account.clone());
-            self.activate(version, |_| true);
-        }
-        Ok(accounts)
-    }
-
     /// Verifies and activates a pushed JWT that has been decoded into `claims`.
     fn push(&self, text: &str, claims: AccountClaims) -> anyhow::Result<()> {
         let claims = self.rules.load().accept_account(claims, now_s())?;
         self.accept(Version::new(text, claims))
-    }
-
-    /// Deletes the accounts named in an operator's request and returns them.
-    fn delete(&self, request: &str) -> anyhow::Result<Vec<String>> {
-        let expires_at_s = GenericClaims::decode(request)?.expires_at_s;
-        if expires_at_s.is_some_and(|end| end <= now_s()) {
-            bail!("delete claim is expired");
-        }
-        let accounts = self.accept_deletion(request)?;
-        if let Some(account) = accounts.iter().find(|it| self.jwt(it).is_some()) {
-            bail!(
-                "the jwt of account {account} is newer than the request, which must be re-issued"
-            );
-        }
-        Ok(accounts)
     }
 }
 

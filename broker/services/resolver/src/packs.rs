@@ -3,6 +3,7 @@
 //! Release 0.4.0 skips a deletion, as it skips every token that is not an account JWT.
 
 use std::collections::{BTreeSet, HashSet};
+use std::time::SystemTime;
 
 use identity::jwt::AccountClaims;
 use pki::now_s;
@@ -11,6 +12,8 @@ use crate::Resolver;
 use crate::version::{TokenHash, Version, hash_of, token_hash};
 
 const DELETION_LABEL: &str = "deleted";
+/// nats-server labels a deletion with this and the account.
+const TOMBSTONE_PREFIX: char = '-';
 /// A longer line is sent alone.
 const MAX_PACK_BYTES: usize = 512 * 1024;
 
@@ -36,27 +39,36 @@ pub fn packs_of(versions: &[Version]) -> Vec<String> {
 }
 
 impl Resolver {
-    /// A hash of all versions in effect, equal on servers that agree.
+    /// A hash of all final versions, equal on servers that agree.
     pub(crate) fn hash(&self) -> TokenHash {
-        hash_of(self.versions.read().values())
+        hash_of(self.versions.read().values().filter(|it| it.is_final()))
     }
 
     pub(crate) fn packs(&self) -> Vec<String> {
-        packs_of(&self.select(|_| true))
+        packs_of(&self.select(Version::is_final))
     }
 
     /// Merges a pack from another server.
     pub(crate) fn merge(&self, pack: &str) {
-        let known: HashSet<TokenHash> = self.versions.read().values().map(|it| it.hash).collect();
+        self.merge_with(pack, |jwt| self.accept(jwt));
+    }
+
+    /// Merges a pack that a full resolver sent for a request at `requested_at`.
+    pub(crate) fn merge_from_full(&self, pack: &str, requested_at: SystemTime) {
+        self.merge_with(pack, |jwt| self.accept_from_full(jwt, requested_at));
+    }
+
+    fn merge_with(&self, pack: &str, accept: impl Fn(Version) -> anyhow::Result<()>) {
+        let known = self.final_hashes();
         for (label, token) in pack.lines().filter_map(|line| line.split_once('|')) {
             let token = token.trim();
             // Most of a pack is known, and verifying it again would delay the pushes behind it.
             if known.contains(&token_hash(token)) {
                 continue;
             }
-            let merged = match label {
-                DELETION_LABEL => self.accept_deletion(token).map(drop),
-                _ => self.merge_jwt(token),
+            let merged = match label == DELETION_LABEL || label.starts_with(TOMBSTONE_PREFIX) {
+                true => self.merge_deletion(token),
+                false => self.verify_merged(token).and_then(&accept),
             };
             if let Err(error) = merged {
                 tracing::debug!("ignoring an account version from another server: {error:#}");
@@ -64,8 +76,14 @@ impl Resolver {
         }
     }
 
+    fn final_hashes(&self) -> HashSet<TokenHash> {
+        let versions = self.versions.read();
+        let finals = versions.values().filter(|version| version.is_final());
+        finals.map(|version| version.hash).collect()
+    }
+
     /// A JWT that has expired still replaces an older one, which would otherwise keep its account open.
-    fn merge_jwt(&self, text: &str) -> anyhow::Result<()> {
+    fn verify_merged(&self, text: &str) -> anyhow::Result<Version> {
         let claims = AccountClaims::decode(text)?;
         let checked_at_s = match claims.expires_at_s {
             Some(end_s) if self.jwt(&claims.subject).is_some() => {
@@ -74,6 +92,6 @@ impl Resolver {
             _ => now_s(),
         };
         let claims = self.rules.load().accept_account(claims, checked_at_s)?;
-        self.accept(Version::new(text, claims))
+        Ok(Version::new(text, claims))
     }
 }

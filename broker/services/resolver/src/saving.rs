@@ -100,6 +100,7 @@ impl Resolver {
         // The version or the directory may have changed during the write.
         if let Some(active) = versions.get_mut(account)
             && active.hash == version.hash
+            && active.is_final() == version.is_final()
             && self.backend().directory() == backend.directory()
         {
             active.is_saved = true;

@@ -6,6 +6,7 @@
 //! server stops.
 
 mod confirming;
+mod refreshing;
 
 use std::mem::take;
 use std::sync::atomic::Ordering;
@@ -151,6 +152,9 @@ impl ClaimsService {
             subscriptions.push(service.subscribe_sync_replies(hub, &format!("{inbox}.*"), sender));
             task_cpu::spawn("resolver", service.clone().sync(inbox));
             task_cpu::spawn("resolver", service.clone().bootstrap());
+        }
+        if backend.source.is_cache() {
+            task_cpu::spawn("resolver", service.clone().refresh());
         }
         *service.resolver.subscriptions.lock() = subscriptions;
     }
@@ -393,7 +397,7 @@ impl ClaimsService {
     }
 
     /// Sends one message per JWT, then an empty message. A requester with the same hash gets only
-    /// the empty message. Deletions are left out, because nats-server and nsc take every token for a JWT.
+    /// the empty message. Deletions are left out, because nsc and older nats-servers take every token for a JWT.
     fn pack(&self, reply: &[u8], their_hash: &[u8]) {
         let jwts = self.resolver.select(|version| !version.is_deletion());
         if *their_hash != hash_of(jwts.iter()) {

@@ -106,7 +106,7 @@ impl Store {
         }
     }
 
-    /// Stores a version durably.
+    /// Stores a version durably. A provisional deletion only removes the JWT.
     pub fn save(&self, version: &Version) -> anyhow::Result<()> {
         self.create()?;
         let jwt_file = self.jwt_file(version);
@@ -114,6 +114,9 @@ impl Store {
             true => {
                 // This comes first because it works on a full disk.
                 self.retire(&jwt_file)?;
+                if !version.is_final() {
+                    return Ok(self.fs.sync_dir(&self.directory)?);
+                }
                 self.deletion_file(version)
             }
             false => jwt_file,

@@ -1,9 +1,10 @@
+mod caches;
 mod deletions;
 mod disks;
 mod reloads;
 
 use engine::Running;
-use identity::jwt::Import;
+use identity::jwt::{GenericClaims, Import};
 use identity::nkey::{KeyPair, Kind};
 use monitor::{ServerFacts, Sources};
 use pki::testing::{http_response, serve};

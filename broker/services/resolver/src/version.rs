@@ -1,7 +1,7 @@
 //! The versions of an account, and their order. A version is a JWT or a deletion; the newest one is in effect.
 
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, bail};
 use identity::Authenticator;
@@ -10,6 +10,17 @@ use sha2::{Digest, Sha256};
 
 /// The SHA-256 hash of a token, or the XOR of several hashes.
 pub type TokenHash = [u8; 32];
+
+/// The time in which the full resolvers handle a deletion that a cache received too.
+pub const DELETION_GRACE: Duration = Duration::from_secs(2);
+
+/// Marks a deletion that a cache received from a user. The full resolvers may have refused it, so it is in effect but is
+/// neither stored nor sent on. A deletion from another server replaces it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Provisional {
+    /// The issue time of the JWT that it deleted. An older one never returns.
+    pub replaced_at_s: i64,
+}
 
 /// One verified version of an account.
 #[derive(Clone)]
@@ -24,6 +35,7 @@ pub struct Version {
     /// Whether the resolver's directory is known to hold this version.
     pub is_saved: bool,
     pub issued_at_s: i64,
+    pub provisional: Option<Provisional>,
 }
 
 impl Version {
@@ -37,6 +49,7 @@ impl Version {
             hash: token_hash(text),
             since: SystemTime::now(),
             is_saved: false,
+            provisional: None,
         }
     }
 
@@ -81,12 +94,36 @@ impl Version {
             since: SystemTime::now(),
             is_saved: false,
             issued_at_s: request.issued_at_s,
+            provisional: None,
         };
         Ok(accounts.into_iter().map(deletion).collect())
     }
 
     pub fn is_deletion(&self) -> bool {
         self.claims.is_none()
+    }
+
+    /// Whether servers store and exchange this version.
+    pub fn is_final(&self) -> bool {
+        self.provisional.is_none()
+    }
+
+    /// Whether this is a provisional deletion, and `other` is a final deletion of the same JWT.
+    pub fn is_confirmed_by(&self, other: &Version) -> bool {
+        self.provisional.is_some_and(|provisional| {
+            other.is_deletion()
+                && other.is_final()
+                && provisional.replaced_at_s <= other.issued_at_s
+        })
+    }
+
+    /// Whether this is a provisional deletion that a full resolver did not take, because it still sent `jwt` for a request
+    /// at `requested_at`.
+    pub fn is_refuted_by(&self, jwt: &Version, requested_at: SystemTime) -> bool {
+        self.provisional.is_some_and(|provisional| {
+            provisional.replaced_at_s <= jwt.issued_at_s
+                && self.since + DELETION_GRACE <= requested_at
+        })
     }
 
     /// Whether this is a JWT that has not expired.
