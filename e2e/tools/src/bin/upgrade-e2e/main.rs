@@ -1,5 +1,6 @@
 //! Work that needs the programs of the last release; see `e2e/compatibility/upgrade/README.md`.
 
+mod accounts;
 mod duplicate;
 mod features;
 mod imports;
@@ -25,6 +26,7 @@ async fn main() -> ExitCode {
             let server = Path::new(programs).join("weir-server");
             roll::run(&server).await;
             regions::run(&server).await;
+            accounts::run(&server).await;
         }
         [command, programs] if command == "skip" => {
             let server = Path::new(programs).join("weir-server");
