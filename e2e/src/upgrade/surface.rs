@@ -25,11 +25,13 @@ pub fn list(source: &Path, server: &Path, weir: &Path, operator: &Path) -> Names
     );
     names.extend(metrics(source));
     names.extend(literals::list(source));
-    // A test keeps this file equal to what brokers accept.
-    let sections = yaml(&source.join("e2e/tests/e2e/reference/config.yaml"));
-    let sections = sections.as_array().expect("sections");
-    for section in sections.iter().filter(|section| section["block"] != true) {
-        options("option ", section, sections, &mut names);
+    // Tests keep this page equal to what brokers accept.
+    let page = text(&source.join("docs/reference/config.md"));
+    let sections: Vec<&str> = page.split("\n## ").skip(1).collect();
+    for section in &sections {
+        if section.contains("\nTop-level options.\n") {
+            options("option ", section, &sections, &mut names);
+        }
     }
     for (name, program) in [
         ("weir-server", server),
@@ -49,15 +51,21 @@ pub fn bridge_flags(program: &Path) -> Names {
 }
 
 /// The supported options of a section under all their names, and those of the blocks that they lead to.
-fn options(path: &str, section: &Value, sections: &[Value], names: &mut Names) {
-    let all = section["options"].as_object().expect("options");
-    for (aliases, cells) in all.iter().filter(|(_, cells)| cells[3] != "unsupported") {
-        let aliases: Vec<_> = aliases.split(", ").collect();
-        names.extend(aliases.iter().map(|alias| format!("{path}{alias}")));
-        let title = cells[0].as_str().expect("a type").split(['{', '}']).nth(1);
-        let block = sections.iter().find(|it| it["title"].as_str() == title);
-        if let Some(block) = block {
-            options(&format!("{path}{}.", aliases[0]), block, sections, names);
+fn options(path: &str, section: &str, sections: &[&str], names: &mut Names) {
+    for row in section.lines().filter(|line| line.starts_with("| `")) {
+        let cells: Vec<&str> = row.split('|').skip(1).map(str::trim).collect();
+        let [name, aliases, kind, _default, supported, ..] = cells[..] else {
+            panic!("not a row of options: {row}");
+        };
+        if supported == "no" {
+            continue;
+        }
+        let name = name.trim_matches('`');
+        let spellings = aliases.split('`').skip(1).step_by(2).chain([name]);
+        names.extend(spellings.map(|spelling| format!("{path}{spelling}")));
+        let title = kind.split(['[', ']']).nth(1);
+        if let Some(block) = sections.iter().find(|it| it.lines().next() == title) {
+            options(&format!("{path}{name}."), block, sections, names);
         }
     }
 }
