@@ -10,7 +10,7 @@
 //! both come in through a [`Source`]. It holds no key material and verifies no signature; it only
 //! checks that keys are spelled as keys.
 //!
-//! Start at [`options::Options`], then `read.rs`, which is the table from keys to fields.
+//! Start at [`options::Options`], then [`table`], which has a row for each option.
 
 #![cfg_attr(
     not(test),
@@ -23,6 +23,7 @@
 )]
 
 mod digest;
+mod file;
 pub mod flags;
 pub mod monitor_login;
 mod nkey;
@@ -35,6 +36,7 @@ mod redact;
 pub mod reload;
 mod server_url;
 mod syntax;
+pub mod table;
 pub mod unserved;
 pub mod value;
 pub mod volume_id;

@@ -1,8 +1,8 @@
-//! From the tree of values to [`Options`].
+//! Reads single values, and the blocks that have a reader of their own, such as accounts and TLS.
 //!
-//! Every block has a function here or in a file of this folder: a table from keys to fields. A key
-//! that is in no table is an error, unless it was used as a variable. A wrong value is reported and
-//! its field left as it was, so that one look shows all that is wrong.
+//! [`crate::table`] leads from keys to these readers. A key that no block has is an error, unless it
+//! was used as a variable. A wrong value is reported and its field left as it was, so that one look
+//! shows all that is wrong.
 
 mod accounts;
 mod archive;
@@ -14,12 +14,13 @@ mod gateway;
 mod jetstream;
 mod leaf_remotes;
 mod leafnodes;
+mod limits;
 mod logins;
 mod mappings;
 mod mqtt;
 mod ocsp;
 mod recovery;
-mod resolver;
+pub(crate) mod resolver;
 mod scalars;
 mod sharing;
 mod subject;
@@ -28,8 +29,7 @@ mod token_issuers;
 mod top;
 mod unserved;
 mod url;
-mod users;
-mod websocket;
+pub(crate) mod users;
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -38,42 +38,10 @@ use crate::options::Options;
 use crate::value::{Entry, Map, Node, Value};
 use crate::{Position, Problem, Problems, Source};
 
+pub(crate) use cluster::Linked;
 pub(crate) use scalars::parse_port;
+pub(crate) use unserved::read_tpm;
 pub(crate) use url::{cluster_url, is_url};
-
-impl Options {
-    /// Reads a configuration file, without flags.
-    pub fn read(path: &Path, source: &Source<'_>) -> Result<Options, Problems> {
-        Options::default().read_into(path, source)
-    }
-
-    /// Lays what the file says over these options.
-    pub(crate) fn read_into(
-        mut self,
-        path: &Path,
-        source: &Source<'_>,
-    ) -> Result<Options, Problems> {
-        let map = crate::parse(path, source)?;
-        self.config_file = Some(path.to_path_buf());
-        self.config_digest = map.digest();
-        let mut reader = Reader::new(source);
-        if map.entries.is_empty() {
-            let reason = format!("{}: config has no values or is empty", path.display());
-            reader.warnings.push(Problem::general(reason));
-        }
-        reader.top(&map, &mut self);
-        users::check(&mut reader, &map, &self);
-        if reader.problems.is_empty() {
-            sharing::check(&mut reader, &self);
-        }
-        self.warnings = reader.warnings;
-        if reader.problems.is_empty() {
-            Ok(self)
-        } else {
-            Err(Problems(reader.problems))
-        }
-    }
-}
 
 /// Collects what is wrong while the blocks are read.
 pub(crate) struct Reader<'a> {
@@ -87,7 +55,7 @@ pub(crate) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn new(source: &'a Source<'a>) -> Self {
+    pub fn new(source: &'a Source<'a>) -> Self {
         Self {
             source,
             problems: Vec::new(),
@@ -96,16 +64,31 @@ impl<'a> Reader<'a> {
             shared: Vec::new(),
         }
     }
-    fn problem(&mut self, position: &Position, reason: impl Into<String>) {
+
+    /// Checks what spans several blocks of `map`, and returns the options unless anything was wrong.
+    pub fn finish(mut self, map: &Map, mut options: Options) -> Result<Options, Problems> {
+        users::check(&mut self, map, &options);
+        if self.problems.is_empty() {
+            sharing::check(&mut self, &options);
+        }
+        options.warnings.extend(self.warnings);
+        if self.problems.is_empty() {
+            Ok(options)
+        } else {
+            Err(Problems(self.problems))
+        }
+    }
+
+    pub fn problem(&mut self, position: &Position, reason: impl Into<String>) {
         self.problems.push(Problem::at(position, reason));
     }
 
-    fn warning(&mut self, position: &Position, reason: impl Into<String>) {
+    pub fn warning(&mut self, position: &Position, reason: impl Into<String>) {
         self.warnings.push(Problem::at(position, reason));
     }
 
     /// Reports a key that no table has, unless some `$key` needed it.
-    fn unknown(&mut self, entry: &Entry) {
+    pub fn unknown(&mut self, entry: &Entry) {
         if !entry.used_as_variable {
             self.problem(&entry.position, format!("unknown field {:?}", entry.key));
         }
@@ -139,7 +122,7 @@ impl<'a> Reader<'a> {
         None
     }
 
-    fn map<'n>(&mut self, entry: &'n Entry) -> Option<&'n Map> {
+    pub fn map<'n>(&mut self, entry: &'n Entry) -> Option<&'n Map> {
         self.map_node(&entry.key, &entry.value)
     }
 
@@ -172,7 +155,7 @@ impl<'a> Reader<'a> {
 }
 
 /// Fills a field if its value could be read.
-fn set<T, U: Into<T>>(field: &mut T, value: Option<U>) {
+pub(crate) fn set<T, U: Into<T>>(field: &mut T, value: Option<U>) {
     if let Some(value) = value {
         *field = value.into();
     }

@@ -26,7 +26,6 @@ const EXCEPTIONS: List<'_> = &[
          scenarios/tls.rs:renewed scenarios/token_login.rs:rotated",
     ),
     ("server", "jetstream.rs:start"),
-    ("settings", "reload.rs:take_reloadable"),
     ("sim", "administration/operations.rs:request"),
 ];
 

@@ -75,7 +75,7 @@ const EXCEPTIONS: List<'_> = &[
     ("replicas", "allowance=1 answer=7 ask=2 damage=9 hear=4 judge=1 nobody=2 rehearse=1 room=1 tell=3 wanted=1"),
     ("routing", "answer=3 ask=3 room=1 wanted=2"),
     ("server", "allowance=2 answer=3 ask=5 damage=2 founding=2 unserved=1 wanted=2"),
-    ("settings", "judge=2 nobody=2 unserved=2 wanted=1"),
+    ("settings", "judge=2 unserved=2 wanted=1"),
     ("sim", "answer=4 ask=1 damage=6 founding=3 hear=1 nobody=14 patience=1 say=1 tell=1 wanted=2"),
     ("storage", "ask=1 damage=10 nobody=1 room=6 wanted=1"),
     ("stream-snapshot", "damage=2"),

@@ -1,32 +1,14 @@
-//! `archive`, within `jetstream`.
+//! Checks that the options of `archive` fit together.
 
-use super::{Reader, set};
+use super::Reader;
 use crate::options::Archive;
 use crate::value::Entry;
 
 impl Reader<'_> {
-    pub fn archive(&mut self, entry: &Entry) -> Option<Archive> {
-        let map = self.map(entry)?;
-        let mut archive = Archive::default();
-        for entry in &map.entries {
-            match entry.key.to_ascii_lowercase().as_str() {
-                "url" => set(&mut archive.url, self.string(entry)),
-                "after" => set(&mut archive.after, self.duration_string(entry)),
-                "max_cache" => set(&mut archive.max_cache_bytes, self.nonzero_size(entry)),
-                "approve" => set(&mut archive.approvals, self.strings(entry)),
-                "endpoint" => set(&mut archive.endpoint, self.text(entry)),
-                "region" => set(&mut archive.region, self.text(entry)),
-                "access_key_id" => set(&mut archive.access_key_id, self.text(entry)),
-                "secret_access_key" => set(&mut archive.secret_access_key, self.text(entry)),
-                "ca_file" => set(&mut archive.ca_file, self.text(entry)),
-                _ => self.unknown(entry),
-            }
-        }
-        if let Err(reason) = check(&archive) {
+    pub fn check_archive(&mut self, entry: &Entry, archive: &Archive) {
+        if let Err(reason) = check(archive) {
             self.problem(&entry.position, reason);
-            return None;
         }
-        Some(archive)
     }
 }
 

@@ -1,10 +1,9 @@
 //! `authorization` blocks and permissions.
 
-use super::{Reader, set, subject, users};
+use super::{Reader, set, subject};
 use crate::nkey;
 use crate::options::{
-    AuthCallout, Authorization, ListenerAuthorization, Permissions, ResponsePermission,
-    SubjectPermission,
+    AuthCallout, ListenerAuthorization, Permissions, ResponsePermission, SubjectPermission,
 };
 use crate::value::{Entry, Value};
 
@@ -22,37 +21,7 @@ impl Reader<'_> {
         }
     }
 
-    pub fn authorization(&mut self, entry: &Entry) -> Option<Authorization> {
-        let map = self.map(entry)?;
-        let mut authorization = Authorization {
-            has_block: true,
-            ..Authorization::default()
-        };
-        for entry in &map.entries {
-            match entry.key.to_ascii_lowercase().as_str() {
-                "user" | "username" => set(&mut authorization.user, self.text(entry)),
-                "pass" | "password" => set(&mut authorization.password, self.text(entry)),
-                "token" => set(&mut authorization.token, self.text(entry)),
-                "timeout" => set(
-                    &mut authorization.timeout,
-                    self.authentication_timeout(entry),
-                ),
-                "users" => set(&mut authorization.users, users::read(self, entry)),
-                "default_permission" | "default_permissions" | "permissions" => set(
-                    &mut authorization.default_permissions,
-                    self.permissions(entry),
-                ),
-                "auth_callout" | "auth_hook" => {
-                    set(&mut authorization.auth_callout, self.auth_callout(entry))
-                }
-                "proxy_required" => set(&mut authorization.proxy_required, self.boolean(entry)),
-                _ => self.unknown(entry),
-            }
-        }
-        Some(authorization)
-    }
-
-    fn auth_callout(&mut self, entry: &Entry) -> Option<AuthCallout> {
+    pub fn auth_callout(&mut self, entry: &Entry) -> Option<AuthCallout> {
         let map = self.map(entry)?;
         let mut callout = AuthCallout::default();
         for entry in &map.entries {

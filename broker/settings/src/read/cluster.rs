@@ -1,12 +1,11 @@
-//! `cluster`.
+//! Values in `cluster`.
 
 use std::time::Duration;
 
 use wire::route::compression::Level;
 
-use super::tls::Side;
 use super::{Reader, duration, is_url, set};
-use crate::options::{Cluster, ClusterAuthorization, Compression, Permissions, RoutePool};
+use crate::options::{ClusterAuthorization, Compression, Permissions, RoutePool};
 use crate::redact::redacted_url;
 use crate::value::{Entry, Node, Value};
 
@@ -33,54 +32,13 @@ impl Linked {
 }
 
 impl Reader<'_> {
-    pub fn cluster(&mut self, entry: &Entry, cluster: &mut Cluster) {
-        let Some(map) = self.map(entry) else { return };
-        let mut permissions = None;
-        for entry in &map.entries {
-            let key = entry.key.to_ascii_lowercase();
-            match key.as_str() {
-                "name" => set(&mut cluster.name, self.cluster_name(entry, "cluster")),
-                "listen" => self.address(entry, &mut cluster.host, &mut cluster.port),
-                "port" => set(&mut cluster.port, self.port(entry)),
-                "host" | "net" => set(&mut cluster.host, self.text(entry)),
-                "authorization" => set(
-                    &mut cluster.authorization,
-                    self.cluster_authorization(entry),
-                ),
-                "permissions" => permissions = self.route_permissions(entry),
-                "routes" => set(&mut cluster.routes, self.urls(entry, "route")),
-                "tls" => set(&mut cluster.tls, self.tls(entry, Side::Servers)),
-                "cluster_advertise" | "advertise" => set(&mut cluster.advertise, self.text(entry)),
-                "no_advertise" => set(&mut cluster.no_advertise, self.boolean(entry)),
-                "connect_retries" => set(&mut cluster.connect_retries, self.number::<u32>(entry)),
-                "connect_backoff" => set(&mut cluster.connect_backoff, self.boolean(entry)),
-                "pool_size" => set(&mut cluster.pool, self.pool(entry)),
-                "accounts" => set(&mut cluster.accounts, self.strings(entry)),
-                "compression" => set(
-                    &mut cluster.compression,
-                    self.compression(entry, Linked::Routes),
-                ),
-                "ping_interval" => {
-                    let interval = self.duration(entry);
-                    if interval.is_some_and(|interval| interval > PING_INTERVAL_MAX) {
-                        let reason =
-                            "Cluster 'ping_interval' will reset to 30s which is the max for routes";
-                        self.warning(&entry.position, reason);
-                    }
-                    cluster.timeouts.ping_interval = interval.map(|it| it.min(PING_INTERVAL_MAX));
-                }
-                _ if self.link_timeouts(&key, entry, &mut cluster.timeouts) => {}
-                _ => self.unknown(entry),
-            }
+    pub fn route_ping_interval(&mut self, entry: &Entry) -> Option<Duration> {
+        let interval = self.duration(entry)?;
+        if interval > PING_INTERVAL_MAX {
+            let reason = "Cluster 'ping_interval' will reset to 30s which is the max for routes";
+            self.warning(&entry.position, reason);
         }
-        // Permissions of the block itself win over those of its authorization.
-        if permissions.is_some() {
-            cluster.authorization.permissions = permissions;
-        }
-        if !cluster.accounts.is_empty() && cluster.pool == RoutePool::Disabled {
-            let reason = "pool_size cannot be negative if pinned accounts are specified";
-            self.problem(&entry.position, reason);
-        }
+        Some(interval.min(PING_INTERVAL_MAX))
     }
 
     pub fn cluster_name(&mut self, entry: &Entry, block: &str) -> Option<Option<String>> {
@@ -95,7 +53,7 @@ impl Reader<'_> {
         name
     }
 
-    fn cluster_authorization(&mut self, entry: &Entry) -> Option<ClusterAuthorization> {
+    pub fn cluster_authorization(&mut self, entry: &Entry) -> Option<ClusterAuthorization> {
         let mut authorization = ClusterAuthorization::default();
         for entry in &self.map(entry)?.entries {
             match entry.key.to_ascii_lowercase().as_str() {
@@ -135,7 +93,7 @@ impl Reader<'_> {
     }
 
     /// What may pass a route. There are no queues here and no answers to wait for.
-    fn route_permissions(&mut self, entry: &Entry) -> Option<Permissions> {
+    pub fn route_permissions(&mut self, entry: &Entry) -> Option<Permissions> {
         let permissions = self.permissions(entry)?;
         if permissions.responses.is_some() {
             let reason = "Cluster permissions do not support dynamic responses";
@@ -176,7 +134,7 @@ impl Reader<'_> {
         Some(urls)
     }
 
-    fn pool(&mut self, entry: &Entry) -> Option<RoutePool> {
+    pub fn pool(&mut self, entry: &Entry) -> Option<RoutePool> {
         match self.integer(entry)? {
             0 => None,
             size if size < 0 => Some(RoutePool::Disabled),

@@ -1,59 +1,17 @@
-//! `leafnodes`, without its remotes.
+//! Values in `leafnodes`, without its remotes.
 
 use std::collections::BTreeSet;
 
-use super::cluster::Linked;
-use super::tls::Side;
 use super::{Reader, set};
 use crate::nkey;
-use crate::options::{LeafAuthorization, LeafUser, Leafnodes};
+use crate::options::{LeafAuthorization, LeafUser};
 use crate::value::{Entry, Node};
 
 /// Older servers do not tell a hub their version.
 const MIN_VERSION_LOWEST: [u64; 3] = [2, 8, 0];
 
 impl Reader<'_> {
-    pub fn leafnodes(&mut self, entry: &Entry, leafnodes: &mut Leafnodes) {
-        let Some(map) = self.map(entry) else { return };
-        for entry in &map.entries {
-            let key = entry.key.to_ascii_lowercase();
-            match key.as_str() {
-                "listen" => self.address(entry, &mut leafnodes.host, &mut leafnodes.port),
-                "port" => set(&mut leafnodes.port, self.port(entry)),
-                "host" | "net" => set(&mut leafnodes.host, self.text(entry)),
-                "authorization" => {
-                    set(&mut leafnodes.authorization, self.leaf_authorization(entry))
-                }
-                "require_connection_type" => {
-                    set(&mut leafnodes.require_connection_type, self.boolean(entry))
-                }
-                "remotes" => set(&mut leafnodes.remotes, self.leaf_remotes(entry)),
-                "reconnect" | "reconnect_delay" | "reconnect_interval" => {
-                    set(&mut leafnodes.reconnect, self.nonzero_duration(entry))
-                }
-                "dial_timeout" => set(&mut leafnodes.dial_timeout, self.nonzero_duration(entry)),
-                "tls" => set(&mut leafnodes.tls, self.tls(entry, Side::Clients)),
-                "leafnode_advertise" | "advertise" => {
-                    set(&mut leafnodes.advertise, self.text(entry))
-                }
-                "no_advertise" => set(&mut leafnodes.no_advertise, self.boolean(entry)),
-                "min_version" | "minimum_version" => {
-                    leafnodes.min_version = self.leaf_min_version(entry);
-                }
-                "compression" => set(
-                    &mut leafnodes.compression,
-                    self.compression(entry, Linked::Leafnodes),
-                ),
-                "isolate_leafnode_interest" | "isolate" => {
-                    set(&mut leafnodes.isolate, self.boolean(entry))
-                }
-                _ if self.link_timeouts(&key, entry, &mut leafnodes.timeouts) => {}
-                _ => self.unknown(entry),
-            }
-        }
-    }
-
-    fn leaf_min_version(&mut self, entry: &Entry) -> Option<String> {
+    pub fn leaf_min_version(&mut self, entry: &Entry) -> Option<String> {
         let text = self.string(entry)?;
         let reason = match version(&text) {
             Some(version) if version >= MIN_VERSION_LOWEST => return Some(text),
@@ -63,7 +21,7 @@ impl Reader<'_> {
         self.invalid(entry, reason)
     }
 
-    fn leaf_authorization(&mut self, entry: &Entry) -> Option<LeafAuthorization> {
+    pub fn leaf_authorization(&mut self, entry: &Entry) -> Option<LeafAuthorization> {
         let mut authorization = LeafAuthorization::default();
         for entry in &self.map(entry)?.entries {
             match entry.key.to_ascii_lowercase().as_str() {

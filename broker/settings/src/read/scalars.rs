@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::{Reader, duration};
-use crate::options::{LinkTimeouts, Port, WriteTimeout};
+use crate::options::{Port, WriteTimeout};
 use crate::value::{Entry, Node, Value};
 
 /// Seconds an authentication may take before the file probably says something it does not mean.
@@ -163,6 +163,11 @@ impl Reader<'_> {
             .or_else(|| self.invalid(entry, format!("{:?} can not be negative", entry.key)))
     }
 
+    pub fn nonzero_duration_string(&mut self, entry: &Entry) -> Option<Duration> {
+        let duration = self.duration_string(entry);
+        duration.filter(|duration| !duration.is_zero())
+    }
+
     pub fn signed_duration(&mut self, what: &str, node: &Node) -> Option<duration::SignedNanos> {
         let Value::String(text) = &node.value else {
             self.wrong_kind(what, node, "a string like \"30s\"");
@@ -266,20 +271,6 @@ impl Reader<'_> {
             .iter()
             .filter_map(|node| self.string_node(what, node))
             .collect()
-    }
-
-    /// The keys that `cluster`, `leafnodes` and `gateway` share; false for any other.
-    pub fn link_timeouts(&mut self, key: &str, entry: &Entry, timeouts: &mut LinkTimeouts) -> bool {
-        match key {
-            "ping_interval" => timeouts.ping_interval = self.nonzero_duration(entry),
-            "ping_max" => timeouts.max_pings_out = self.nonzero(entry),
-            "write_deadline" => timeouts.write_deadline = self.nonzero_duration(entry),
-            "write_timeout" => {
-                timeouts.write_timeout = self.write_timeout(entry).unwrap_or_default()
-            }
-            _ => return false,
-        }
-        true
     }
 
     pub fn write_timeout(&mut self, entry: &Entry) -> Option<WriteTimeout> {

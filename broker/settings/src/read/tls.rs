@@ -61,6 +61,16 @@ pub enum Side {
 }
 
 impl Reader<'_> {
+    /// TLS where clients connect.
+    pub fn client_tls(&mut self, entry: &Entry) -> Option<Tls> {
+        self.tls(entry, Side::Clients)
+    }
+
+    /// TLS of routes and gateways.
+    pub fn server_tls(&mut self, entry: &Entry) -> Option<Tls> {
+        self.tls(entry, Side::Servers)
+    }
+
     pub fn tls(&mut self, entry: &Entry, side: Side) -> Option<Tls> {
         let mut tls = Tls::default();
         for entry in &self.map(entry)?.entries {

@@ -1,11 +1,15 @@
-//! `config.md`, from `config.yaml`. `weir-server -t` tells whether that file lists exactly the options that the broker has.
+//! `config.md`, from the broker's table of options and, for blocks with a reader of their own, from `config.yaml`.
+//! `weir-server -t` tells whether they list exactly the options that the broker has.
 
 use std::collections::BTreeSet;
 use std::process::Command;
 
+use settings::table::{Meaning, Row, rows};
+
 use super::markdown::{code, code_list, heading_link, table};
 use super::{UPDATE, entries, files, items, publish, text, yaml};
 
+const TABLE: &str = "broker/settings/src/table";
 const SOURCE: &str = "e2e/tests/e2e/reference/config.yaml";
 /// A key that no block has.
 const NONSENSE: &str = "no_such_option";
@@ -55,6 +59,21 @@ enum Support {
 }
 
 impl Setting {
+    fn of(row: &Row) -> Setting {
+        let (meaning, support) = match row.meaning {
+            Meaning::Supported(text) => (text, Support::Yes),
+            Meaning::Ignored(text) => (text, Support::Ignored),
+            Meaning::Unsupported(text) => (text, Support::No),
+        };
+        Setting {
+            names: row.names.iter().map(ToString::to_string).collect(),
+            kind: row.kind.to_owned(),
+            default: row.default.to_owned(),
+            meaning: meaning.to_owned(),
+            support,
+        }
+    }
+
     /// The title of the block that is this option's value.
     fn block(&self) -> Option<&str> {
         Some(self.kind.split_once('{')?.1.split_once('}')?.0)
@@ -77,13 +96,23 @@ fn sections() -> Vec<Section> {
             },
         }
     };
-    let section = |section: &serde_yaml::Value| Section {
-        title: section["title"].as_str().expect("a title").to_owned(),
-        is_block: section["block"] == true,
-        needs: section["needs"].as_str().unwrap_or_default().to_owned(),
-        options: entries(&section["options"]).map(setting).collect(),
+    let section = |section: &serde_yaml::Value| {
+        let title = section["title"].as_str().expect("a title");
+        let of_table = rows().filter(|row| row.section.title() == title);
+        let of_file = entries(&section["options"]).map(setting);
+        Section {
+            title: title.to_owned(),
+            is_block: section["block"] == true,
+            needs: section["needs"].as_str().unwrap_or_default().to_owned(),
+            options: of_table.map(Setting::of).chain(of_file).collect(),
+        }
     };
-    items(&yaml(SOURCE)).map(section).collect()
+    let sections: Vec<Section> = items(&yaml(SOURCE)).map(section).collect();
+    for title in rows().map(|row| row.section.title()) {
+        let is_listed = sections.iter().any(|section| section.title == title);
+        assert!(is_listed, "{SOURCE} has no section {title}");
+    }
+    sections
 }
 
 #[test]
@@ -114,7 +143,7 @@ fn page_is_current() {
         let table = table(header, section.options.iter().map(row));
         page += &format!("\n## {}\n\n{place}\n\n{table}", section.title);
     }
-    publish("config", SOURCE, &page);
+    publish("config", &format!("{TABLE} and {SOURCE}"), &page);
 }
 
 fn row(option: &Setting) -> [String; 6] {
@@ -163,7 +192,7 @@ fn the_documented_options_are_those_of_the_broker() {
     );
 }
 
-/// Every string in the configuration reader that could be a key. Alternatives of one pattern (`"a" | "b"`) are grouped.
+/// Every string in the configuration reader that could be a key. Alternatives of one pattern (`"a" | "b"`) are grouped, as are the names of a row.
 fn spellings() -> Vec<BTreeSet<String>> {
     let is_key = |piece: &str| {
         piece.starts_with(|c: char| c.is_ascii_lowercase())
@@ -182,6 +211,7 @@ fn spellings() -> Vec<BTreeSet<String>> {
     }
     // Not an option: the parser reads the file that it names.
     groups.retain(|group| !group.contains("include"));
+    groups.extend(rows().map(|row| Setting::of(row).names.into_iter().collect()));
     groups
 }
 

@@ -1,150 +1,26 @@
-# The source of docs/reference/config.md. The test in config.rs compares its option names with what weir-server accepts.
+# The sections of docs/reference/config.md, in order. One without `options` takes them from the table in broker/settings/src/table.
+# The others are blocks with a reader of their own. The test in config.rs compares their option names with what weir-server accepts.
 #
 # Each option is `name, alias...: [type, default, meaning]`, with `ignored` or `unsupported` as a fourth item where that applies.
 # `{Title}` in a type refers to another block of this file. Sections without `block: true` make up the top level.
 # `needs` is what a block must contain before the broker looks at its other keys.
 
 - title: Server
-  options:
-    listen: [address, "", "Host and port for clients, in place of `host` and `port`."]
-    host, net: [string, "`0.0.0.0`", Address on which clients connect.]
-    port: [port, "`4222`", Port on which clients connect.]
-    client_advertise: [string, "", "`HOST` or `HOST:PORT` that clients are told in place of the listening address."]
-    server_name: [string, the server ID, "Unique name, without spaces. Required in a JetStream cluster."]
-    server_tags: [strings, "", Tags for the placement of streams.]
-    server_metadata: [map of strings, "", Key-value pairs shown in monitoring.]
-    pid_file, pidfile: [path, "", File to write the process ID to.]
-    ports_file_dir: [path, "", Directory for a file that lists the listening ports.]
-    no_header_support: [boolean, "`false`", Disable message headers.]
-    proxy_protocol: [boolean, "`false`", Accept the PROXY protocol header on client connections.]
-    no_fast_producer_stall: [boolean, "`false`", Drop messages for a slow subscriber instead of stalling the publisher.]
-    disable_sublist_cache, no_sublist_cache: [boolean, "`false`", Disable the cache of subscription matches.]
-    mappings, maps: ["map from subject to subject or list of {Mapping destination}", "", Subject mappings of the global account.]
-    jetstream: ["boolean or {JetStream}", "`false`", "Persistence. `enabled` and `disabled` are accepted as booleans."]
-    store_dir, storedir: [path, "", "Same as `store_dir` in `jetstream`. Set only one of them."]
-    cluster: ["{Cluster}", "", Routes to the other servers of a cluster.]
-    websocket, ws: ["{WebSocket}", "", Listener for WebSocket clients.]
-    gateway: ["{Gateway}", "", Gateways to the other clusters of a super-cluster.]
-    leafnodes, leaf: ["{Leafnodes}", "", "Listener for leafnodes, and hubs to connect to."]
-    mqtt: ["{MQTT}", "", "Listener for MQTT clients, and limits of their sessions."]
-    default_js_domain: [map of strings, "", "By account without JetStream: the domain that its `$JS.API` requests go to. An empty domain lets them cross leafnode links unchanged."]
-    feature_flags: [map of booleans, "", "`js_ack_fc_v2` adds the domain and account hash to ack and flow control subjects. Other flags are ignored."]
 
 - title: Connection limits
-  options:
-    max_connections, max_conn: [integer, "`65536`", Maximum client connections. Zero or less refuses every client.]
-    max_subscriptions, max_subs: [integer, unlimited, Maximum subscriptions per connection.]
-    max_subscription_tokens, max_sub_tokens: [integer, unlimited, "Maximum tokens in the subject of a subscription, from 1 to 255."]
-    max_control_line: [integer, "`4096`", Maximum bytes in a protocol line.]
-    max_connect_line: [integer, "", "Maximum bytes in a client's `CONNECT`. By default `max_control_line`, or 64 KiB in operator mode and with auth callout."]
-    max_payload: [integer, "`1MB`", "Maximum bytes in a message, at most `max_pending`. `-1` means unlimited."]
-    max_pending: [integer, "`64MB`", Bytes buffered for a client before it is closed as a slow consumer.]
-    ping_interval: [duration, '`"2m"`', Interval between pings to a client.]
-    ping_max: [integer, "`2`", Unanswered pings before a connection is closed as stale.]
-    write_deadline: [duration, '`"10s"`', How long a write to a connection may block.]
-    write_timeout: [string, "`default`", "Action at the write deadline: `close` or `retry`. `default` closes clients."]
-    lame_duck_duration: [duration, '`"2m"`', Time over which lame duck mode closes clients. At least 30 s.]
-    lame_duck_grace_period: [duration, '`"10s"`', "Delay before lame duck mode closes the first client. Less than `lame_duck_duration`."]
 
 - title: Monitoring and logging
-  options:
-    http: [address, "", Host and port of the HTTP monitoring endpoint.]
-    http_port, monitor_port: [port, "", Port of the HTTP monitoring endpoint.]
-    https: [address, "", "Host and port of the HTTPS monitoring endpoint, which uses the certificate of `tls`."]
-    https_port: [port, "", Port of the HTTPS monitoring endpoint.]
-    http_base_path: [string, "", Prefix of all monitoring paths.]
-    max_closed_clients: [integer, "`10000`", "Closed connections kept for `/connz`."]
-    prof_port: [port, "", Port of the profiling endpoint.]
-    prof_block_rate: [integer, "", Sampling rate of Go's block profile., ignored]
-    debug: [boolean, "`false`", Log debug messages.]
-    trace: [boolean, "`false`", Log protocol traffic.]
-    trace_verbose: [boolean, "`false`", "Log protocol traffic, including that of the system account."]
-    trace_headers: [boolean, "`false`", Log protocol traffic with headers but without payloads.]
-    max_traced_msg_len: [integer, unlimited, Bytes of each message shown in traces.]
-    logtime: [boolean, "`true`", Put a timestamp on each log line.]
-    logtime_utc: [boolean, "`false`", Use UTC for timestamps.]
-    log_file, logfile: [path, standard error, File to log to.]
-    logfile_size_limit, log_size_limit: [integer, no rotation, Size in bytes at which the log file is rotated.]
-    logfile_max_num, log_max_num: [integer, unlimited, Number of log files to keep.]
-    syslog: [boolean, "`false`", Log to the local syslog.]
-    remote_syslog: [string, "", "Log to the syslog server at this `udp://`, `tcp://` or `unix://` URL."]
-    connect_error_reports: [integer, "`3600`", "Log every Nth failed attempt to connect a route, gateway or leafnode remote."]
-    reconnect_error_reports: [integer, "`1`", Log every Nth failed attempt to reconnect one.]
 
 - title: Security
-  options:
-    authorization: ["{Authorization}", "", Authentication of clients in the global account.]
-    accounts: ["map from name to {Account}, or list of names", "", Accounts. Not allowed in operator mode.]
-    no_auth_user: [string, "", User for clients that present no credentials. Not allowed in operator mode.]
-    system_account, system: [string, "`$SYS`", Name or public key of the system account.]
-    no_system_account, no_system, no_sys_acc: [boolean, "`false`", Do not create the default system account.]
-    operator, operators, root, roots, root_operator, root_operators: [strings, "", "Trusted operator JWTs, or files that hold them. Enables operator mode."]
-    trusted_keys, trusted: [strings, "", "Trusted operator public keys, in place of `operator`."]
-    resolver, account_resolver, accounts_resolver: ["string or {Resolver}", "", "Source of account JWTs: `MEMORY`, `URL(...)` or a block."]
-    resolver_preload: [map of strings, "", "Account JWTs to load at startup, by account public key."]
-    resolver_pinned_accounts: [strings, all, Public keys of the only accounts whose users may connect.]
-    resolver_tls: ["{TLS}", "", TLS for requests to a URL resolver.]
-    default_sentinel: [string, "", User JWT for clients that present none. Operator mode only.]
-    logins: ["list of {Login}", "", "Logins without a JWT that stand for users in account JWTs. Operator mode only."]
-    token_issuers: ["list of {Token issuer}", "", "Issuers whose tokens log clients in, such as OpenID Connect providers. Weir only."]
-    tls: ["{TLS}", "", TLS for client connections.]
-    allow_non_tls: [boolean, "`false`", "Accept plaintext clients although `tls` is set."]
-    ocsp: ["boolean or {OCSP stapling}", "`true`", "OCSP stapling. `true` is mode `auto`, `false` is mode `never`."]
-    ocsp_cache: ["boolean or {OCSP cache}", "`true`", "Cache of OCSP responses for `ocsp_peer`."]
-    allowed_algorithms: [strings, "", "Signature algorithms. Must include `ed25519` or `ed25519-nkey`; both are always accepted, and no other.", ignored]
-    proxies: ["{Proxies}", "", Trusted proxies.]
 
 - title: JetStream
   block: true
-  options:
-    enabled, enable: [boolean, "`true`", Whether JetStream runs.]
-    store_dir, storedir, store: [path, "`$TMPDIR/nats`", "Data is kept in its subdirectory `jetstream`."]
-    max_memory_store, max_mem_store, max_mem: [size, 75% of the memory limit, Bytes that memory streams may reserve.]
-    max_file_store, max_file: [size, 75% of the free disk space, Bytes that file streams may reserve.]
-    sync_interval, sync: ["duration or `always`", "`always`", "When the write-ahead log is fsynced. With an interval, a power failure can lose acknowledged messages."]
-    strict: [boolean, "`true`", Reject API requests with unknown fields.]
-    domain: [string, "", JetStream domain of this server.]
-    unique_tag: [string, "", "Tag prefix, such as `az:`, in which the servers of a stream's replicas must differ."]
-    encryption_key, key, ek: [string, "", Key for encryption at rest.]
-    prev_encryption_key, prev_key, prev_ek: [string, "", "Previous encryption key, during a key rotation."]
-    cipher: [string, "`chacha`", "Cipher for encryption at rest: `chacha` (or `chachapoly`) or `aes`."]
-    archive: ["{Archive}", "", Tiered storage of old messages. Weir only.]
-    recovery: ["{Recovery}", "", Forced recovery after a permanent loss of quorum. Weir only.]
-    import: [boolean, "`false`", "[Imports](../migrate/import.md) the streams that nats-server has left in `store_dir`. Weir only."]
-    import_dry_run: [boolean, "`false`", "Logs the plan of an import, and exits. Weir only."]
-    import_skip: [strings, "", "What the import [leaves out](../migrate/import.md#on-the-same-volumes), such as `ACCOUNT/STREAM`. Weir only."]
-    max_rtt: [duration, '`"375ms"`', Longest round-trip time between servers. A higher value slows failover. Weir only.]
-    max_feature_level: [integer, the newest, "Highest feature level to activate, so that a rollback stays possible. Weir only."]
-    limits: ["{JetStream limits}", "", Limits on streams and consumers.]
-    max_buffered_msgs: [integer, "`100000`", "Publishes that may be queued for a stream that has stalled. A low value also pauses publishers sooner."]
-    max_buffered_size: [size, "`128MB`", "The same in bytes. Publishers are paused at this size, or at 16 MiB if that is less."]
-    request_queue_limit: [integer, "`10000`", API requests that may be queued for one stream or for the rest of an account.]
-    info_queue_limit: [integer, "", "Separate queue limit for info requests. `request_queue_limit` covers all requests.", ignored]
-    extension_hint: [string, "", "For a leafnode that shares its hub's system account and domain. `will_extend`: create no stream before joining the hub. `no_extend`: never join it. On a hub server without JetStream or a domain, `will_extend` lets leafnodes join through it."]
-    max_outstanding_catchup: [size, "", Bytes in flight to replicas that are catching up., ignored]
-    max_concurrent_io: [integer, "", "Concurrent disk operations, from 4 to 8192.", ignored]
-    meta_compact: [integer, "", Entries after which the meta log is compacted., ignored]
-    meta_compact_size: [size, "", Bytes after which the meta log is compacted., ignored]
-    meta_compact_sync: [boolean, "", Compact the meta log synchronously., ignored]
-    tpm: [block, "", Keep the encryption key in a TPM., unsupported]
 
 - title: JetStream limits
   block: true
-  options:
-    max_ack_pending: [integer, unlimited, "Highest `max_ack_pending` of a consumer."]
-    max_request_batch: [integer, unlimited, Largest batch of a pull request.]
-    max_ha_assets: [integer, unlimited, Replicated streams on this server.]
-    default_max_consumers: [integer, "`1000`", Consumers of a stream that sets no limit itself. Negative means unlimited.]
-    duplicate_window: [duration, unlimited, Longest duplicate window of a stream.]
-    batch: ["{Batch limits}", "", Limits on atomic and fast batch publishing.]
 
 - title: Batch limits
   block: true
-  options:
-    max_inflight_per_stream: [integer, "50 atomic, 1000 fast", Open batches per stream.]
-    max_inflight_total: [integer, "1000 atomic, 50000 fast", Open batches on this server.]
-    max_msgs: [integer, "`1000`", Messages in an atomic batch. Capped at 100000.]
-    timeout: [duration, '`"10s"`', Idle time after which a batch is abandoned.]
 
 - title: Recovery
   block: true
@@ -155,39 +31,9 @@
 
 - title: Archive
   block: true
-  options:
-    url: [string, required, "`s3://bucket/prefix`, `gs://bucket/prefix`, `az://container@account/prefix` or `file:///directory`."]
-    after: [duration, '`"24h"`', A segment is archived when its newest message is this old.]
-    max_cache: [size, "`1GB`", Disk space for segments that were fetched back.]
-    approve: [strings, "", "Values that [approve a takeover or a loss](../operate/tiered-storage.md#ownership)."]
-    endpoint: [string, the public cloud's, URL of the service.]
-    region: [string, from the environment, S3 region.]
-    access_key_id: [string, from the environment, "S3 access key, or Azure storage account. Requires `secret_access_key`."]
-    secret_access_key: [string, from the environment, "S3 secret key, or Azure account key."]
-    ca_file: [string, "`AWS_CA_BUNDLE`", PEM certificates to trust for the service besides the system's.]
 
 - title: Cluster
   block: true
-  options:
-    name: [string, "", "Cluster name, without spaces. Required with JetStream."]
-    listen: [address, "", "Host and port for routes, in place of `host` and `port`."]
-    host, net: [string, "`0.0.0.0`", Address on which routes are accepted.]
-    port: [port, "", Port on which routes are accepted. Without one the server is standalone.]
-    routes: [list of strings, "", "URLs of other servers, such as `nats://host:6222`."]
-    advertise, cluster_advertise: [string, "", "`HOST` or `HOST:PORT` that other servers are told in place of the listening address."]
-    no_advertise: [boolean, "`false`", Do not tell clients the addresses of servers.]
-    authorization: ["{Cluster authorization}", "", Credentials that routes must present.]
-    permissions: ["{Permissions}", "", "Subjects that routes `import` and `export`. `allow_responses` is not allowed."]
-    tls: ["{TLS}", "", TLS for routes.]
-    connect_retries: [integer, "`19`", Retries for a server that was discovered rather than configured.]
-    connect_backoff: [boolean, "`false`", Back off up to 30 s between attempts instead of 1 s.]
-    pool_size: [integer, "`3`", Route connections to each server. Negative disables pooling.]
-    accounts: [strings, "", Accounts that get a dedicated route connection.]
-    compression: ["boolean, string or {Compression}", "`accept`", "Compression of routes. A string is a `mode`; `true` is `s2_fast`."]
-    ping_interval: [duration, '`"30s"`', Interval between pings on a route. Capped at 30 s. Without this and `ping_max` routes are pinged every 2 s.]
-    ping_max: [integer, as for clients, Unanswered pings before a route is closed.]
-    write_deadline: [duration, as for clients, How long a write to a route may block.]
-    write_timeout: [string, "`default`", "Action at the write deadline: `close` or `retry`. `default` retries."]
 
 - title: Cluster authorization
   block: true
@@ -203,25 +49,6 @@
 
 - title: Leafnodes
   block: true
-  options:
-    listen: [address, "", "Host and port for leafnodes, in place of `host` and `port`."]
-    host, net: [string, "`0.0.0.0`", Address on which leafnodes connect.]
-    port: [port, "", "Port on which leafnodes connect. Also required for leafnodes over WebSocket."]
-    advertise, leafnode_advertise: [string, "", "`HOST` or `HOST:PORT` that leafnodes are told in place of the listening address."]
-    no_advertise: [boolean, "`false`", Do not tell leafnodes about the other servers of the cluster.]
-    authorization: ["{Leafnode authorization}", "", "Credentials for leafnodes. Without any, leafnodes log in as clients do."]
-    require_connection_type: [boolean, "`false`", "Admit a client user as a leafnode only if its `allowed_connection_types` list `LEAFNODE` or `LEAFNODE_WS`. Weir only."]
-    tls: ["{TLS}", "", TLS for incoming leafnodes.]
-    min_version, minimum_version: [string, "", 'Refuse leafnodes older than this, at least `"2.8.0"`.']
-    compression: ["boolean, mode or {Compression}", "`s2_auto`", "Compression of incoming links. `true` is `s2_auto`."]
-    isolate_leafnode_interest, isolate: [boolean, "`false`", Do not propagate interest from one leafnode to another.]
-    remotes: ["list of {Leafnode remote}", "", Hubs to connect to.]
-    reconnect, reconnect_delay, reconnect_interval: [duration, '`"1s"`', Pause between attempts to reach a remote.]
-    dial_timeout: [duration, '`"1s"`', Time to establish a TCP connection to a remote.]
-    ping_interval: [duration, as for clients, Time between pings. Without this and `ping_max` leafnodes are pinged every 2 s.]
-    ping_max: [integer, as for clients, Unanswered pings before a link is closed.]
-    write_deadline: [duration, as for clients, Time that a write may block.]
-    write_timeout: [string, "`default`", "Action at the write deadline: `close` or `retry`. `default` retries."]
 
 - title: Leafnode authorization
   block: true
@@ -315,34 +142,9 @@
 
 - title: Gateway
   block: true
-  options:
-    name: [string, "", "Name of this cluster. Required; must equal `name` in `cluster` if that is set."]
-    listen: [address, "", "Host and port for gateways, in place of `host` and `port`."]
-    host, net: [string, "`0.0.0.0`", Address on which gateways connect.]
-    port: [port, "", Port on which gateways connect. Required.]
-    advertise: [string, "", "`HOST` or `HOST:PORT` that other clusters are told in place of the listening address."]
-    authorization: ["{Gateway authorization}", "", "Credentials that peers must present, and that are sent to URLs without their own."]
-    tls: ["{TLS}", "", Mutual TLS for gateways.]
-    gateways: ["list of {Remote gateway}", "", "Clusters to connect to. This cluster's own entry is ignored."]
-    reject_unknown_cluster, reject_unknown: [boolean, "`false`", "Refuse clusters that are not in `gateways`."]
-    connect_retries: [integer, "`0`", Further attempts to reach a discovered cluster.]
-    connect_backoff: [boolean, "`false`", "Double the pause between attempts, up to 30 s."]
-    ping_interval: [duration, "as for clients, at most 15 s", Time between pings. Without this and `ping_max` gateways are pinged every 2 s.]
-    ping_max: [integer, as for clients, Unanswered pings before a link is closed.]
-    write_deadline: [duration, as for clients, Time that a write may block.]
-    write_timeout: [string, "`default`", "Action at the write deadline: `close` or `retry`. `default` retries."]
 
 - title: Gateway authorization
   block: true
-  options:
-    user, username: [string, "", User name.]
-    password, pass: [string, "", "Password, plain or as a bcrypt hash."]
-    timeout: [seconds, "`2`, or the TLS timeout plus 1", Time to authenticate.]
-    permissions, default_permissions, default_permission: ["{Permissions}", "", Permissions do not apply to gateways., ignored]
-    proxy_required: [boolean, "", Proxies do not apply to gateways., ignored]
-    users: [list, "", Gateways have one user., unsupported]
-    token: [string, "", Gateways have no tokens., unsupported]
-    auth_callout, auth_hook: [block, "", Gateways have no callouts., unsupported]
 
 - title: Remote gateway
   block: true
@@ -360,52 +162,9 @@
 
 - title: WebSocket
   block: true
-  options:
-    listen: [address, "", "Host and port, in place of `host` and `port`."]
-    host, net: [string, "`0.0.0.0`", Address on which WebSocket clients connect.]
-    port: [port, "", Port on which WebSocket clients connect. Without one there is no listener.]
-    advertise: [string, "", "`HOST` or `HOST:PORT` that clients are told in place of the listening address."]
-    tls: ["{TLS}", "", "Required unless `no_tls` is set."]
-    no_tls: [boolean, "`false`", "Serve plaintext if `tls` is absent."]
-    handshake_timeout: [seconds, "`10`", Time for the TLS handshake and the HTTP upgrade.]
-    compression, compress: [boolean, "`false`", Offer per-message deflate.]
-    headers: [map of strings, "", HTTP headers added to the upgrade response.]
-    ping_interval: [duration, as for clients, Interval between pings.]
-    same_origin: [boolean, "`false`", "Require that the `Origin` header matches the request's host."]
-    allowed_origins, allowed_origin, allow_origins, allow_origin, origins, origin: [strings, all, "Accepted values of the `Origin` header."]
-    authorization, authentication: ["{Listener authorization}", "", Credentials in place of the top-level ones.]
-    no_auth_user: [string, "", User for WebSocket clients that present no credentials.]
-    jwt_cookie: [string, "", Cookie that holds the user JWT. Operator mode only.]
-    user_cookie: [string, "", Cookie that holds the user name.]
-    pass_cookie: [string, "", Cookie that holds the password.]
-    token_cookie: [string, "", Cookie that holds the token.]
 
 - title: MQTT
   block: true
-  options:
-    listen: [address, "", "Host and port, in place of `host` and `port`."]
-    host, net: [string, "`0.0.0.0`", Address on which MQTT clients connect.]
-    port: [port, "", "Port on which MQTT clients connect. It also enables the path `/mqtt` of the WebSocket listener. A standalone server needs JetStream or leafnodes."]
-    tls: ["{TLS}", "", "TLS on this port. Its `verify_and_map` also applies to MQTT over WebSocket."]
-    authorization, authentication: ["{Listener authorization}", "", Credentials in place of the top-level ones. A token goes in the password field.]
-    no_auth_user: [string, "", User for MQTT clients that present no credentials.]
-    ack_wait, ackwait: [duration, '`"30s"`', Time after which an unacknowledged QoS 1 or 2 message is sent again to an MQTT 3.1.1 client.]
-    max_ack_pending, max_pending, max_inflight: [integer, "`1024`", "Unacknowledged QoS 1 and 2 messages per session, at most 65535. An MQTT 5 client's Receive Maximum can lower it."]
-    reject_qos2_publish: [boolean, "`false`", Disconnect clients that publish with QoS 2.]
-    downgrade_qos2_subscribe: [boolean, "`false`", Grant QoS 1 to subscriptions that ask for QoS 2.]
-    wait_for_streams: [boolean, "`false`", Send PUBACK and PUBREC only when the stream that captures the message has committed it.]
-    js_domain: [string, the server's domain, "JetStream domain that holds the sessions. An account's `default_js_domain` takes precedence."]
-    js_api_timeout, api_timeout: [duration, '`"5s"`', Time that a connecting client waits for the session store.]
-    stream_replicas: [integer, up to 3, Replicas of an account's session store when it is created.]
-    consumer_inactive_threshold, consumer_auto_cleanup: [duration, unlimited, Longest time that a disconnected session is kept.]
-    consumer_replicas: [integer, "", Replicas of nats-server's MQTT consumers., ignored]
-    consumer_memory_storage: [boolean, "", Storage of nats-server's MQTT consumers., ignored]
-    max_sessions: [integer, "`1000000`", "Sessions per account, connected or not. This and the following limits apply on the server that leads the session store."]
-    max_session_subscriptions: [integer, "`50000`", Subscriptions per session.]
-    max_queued_messages: [integer, "`100000`", Messages queued or in flight per session.]
-    max_queued_bytes: [size, "`64MB`", Bytes queued or in flight per session.]
-    max_retained_messages: [integer, "`100000`", Retained messages per account.]
-    max_state_bytes: [size, "`512MB`", "Memory for an account's sessions, queued messages and retained messages."]
 
 - title: Listener authorization
   block: true
@@ -476,15 +235,6 @@
 
 - title: Authorization
   block: true
-  options:
-    user, username: [string, "", "Name of the only user. Not allowed together with `users` or `token`."]
-    password, pass: [string, "", "Password of that user, in plaintext or as a bcrypt hash."]
-    token: [string, "", "Token for all clients, in plaintext or as a bcrypt hash."]
-    users: ["list of {User}", "", Users of the global account.]
-    default_permissions, default_permission, permissions: ["{Permissions}", "", Permissions of users that have none of their own.]
-    timeout: [seconds, "`2`, or the TLS timeout plus 1", Time for a client to authenticate.]
-    auth_callout, auth_hook: ["{Auth callout}", "", Delegate authentication to a service.]
-    proxy_required: [boolean, "`false`", Accept only clients that come through a trusted proxy.]
 
 - title: Auth callout
   block: true

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::options::Port;
@@ -16,6 +17,15 @@ pub fn port(port: Option<Port>) -> String {
 
 pub fn text(text: &Option<String>) -> String {
     text.clone().unwrap_or_default()
+}
+
+pub fn path(path: &Option<PathBuf>) -> String {
+    let path = path.as_ref().map(|path| path.display().to_string());
+    path.unwrap_or_default()
+}
+
+pub fn or_unset(value: Option<impl Display>) -> String {
+    value.map_or_else(|| "unset".to_owned(), |value| value.to_string())
 }
 
 /// `map[a:1 b:2]`.
