@@ -37,17 +37,38 @@ impl Client {
 
     /// The same with more fields of `CONNECT`.
     pub async fn connect_with(port: u16, user: &str, options: Value) -> Client {
-        Client::open(port, user, options, false).await
+        Client::open(port, user, options, false).await.admitted()
+    }
+
+    /// `None` if the server refuses the login.
+    pub async fn try_connect(port: u16, user: &str, options: Value) -> Option<Client> {
+        let client = Client::open(port, user, options, false).await;
+        (!client.is_closed()).then_some(client)
     }
 
     /// Logs in at a leafnode port, as a server with a new name. Its messages have no subscription id.
-    pub async fn connect_leaf(port: u16, user: &str, mut options: Value) -> Client {
-        let name = json!(unique("leaf"));
-        (options["name"], options["server_id"]) = (name.clone(), name);
-        Client::open(port, user, options, true).await
+    pub async fn connect_leaf(port: u16, user: &str, options: Value) -> Client {
+        Client::open(port, user, options, true).await.admitted()
     }
 
+    /// `None` if the server refuses the login.
+    pub async fn try_connect_leaf(port: u16, user: &str, options: Value) -> Option<Client> {
+        let client = Client::open(port, user, options, true).await;
+        (!client.is_closed()).then_some(client)
+    }
+
+    fn admitted(self) -> Client {
+        let failure = self.received.borrow().failure.clone();
+        assert_eq!(failure, None, "{} got {:?}", self.user, self.errors());
+        self
+    }
+
+    /// Returns when the server has admitted the client or closed the connection.
     async fn open(port: u16, user: &str, mut options: Value, is_leaf: bool) -> Client {
+        if is_leaf {
+            let name = json!(unique("leaf"));
+            (options["name"], options["server_id"]) = (name.clone(), name);
+        }
         let socket = Connection::connect(port).await.into_stream();
         let (reader, mut writer) = socket.into_split();
         let (out, mut outgoing) = mpsc::unbounded_channel::<Vec<u8>>();
@@ -92,7 +113,9 @@ impl Client {
             (options["user"], options["pass"]) = (json!(user), json!("p"));
         }
         (options["verbose"], options["headers"]) = (json!(false), json!(true));
-        client.send(format!("CONNECT {options}\r\n")).await;
+        client
+            .send_until_closed(format!("CONNECT {options}\r\n"))
+            .await;
         client
     }
 
@@ -213,6 +236,11 @@ impl Client {
 
     pub fn errors(&self) -> Vec<String> {
         self.received.borrow().errors.clone()
+    }
+
+    /// Whether the connection has ended.
+    pub fn is_closed(&self) -> bool {
+        self.received.borrow().failure.is_some()
     }
 
     async fn wait<T>(&self, what: &str, find: impl Fn(&Received) -> Option<T>) -> T {
