@@ -1,98 +1,158 @@
-//! Crosses each kind of grant with each kind of withdrawal and each kind of running delivery. A withdrawal stops its
-//! target within two seconds and leaves a bystander alone, and the target gets every message once the grant is back.
+//! Crosses each kind of grant with each kind of withdrawal, each kind of running delivery and each fault of a broker. A
+//! withdrawal stops its target within two seconds and leaves a bystander alone, and the target gets every stored
+//! message once the grant is back.
 //!
-//! All scenarios of one test share a cluster and its reloads, each in its own accounts. To add a kind, extend
-//! [`scenario`]; the compiler then points to [`accounts`], which grants it, and to [`run`], which drives it.
+//! All scenarios of one test share a cluster and its fault, each in its own accounts. To add a kind, extend
+//! [`scenario`]. [`accounts`] and [`claims`] grant it, [`receiver`] receives it, and [`run`] checks it.
 //! `WEIR_SEED` chooses the details that are not crossed.
 
 mod accounts;
+mod brokers;
+mod claims;
+mod receiver;
 mod run;
 mod scenario;
+mod shares;
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use e2e::{Broker, Cluster, until};
-use futures::future::join_all;
+use futures::{StreamExt as _, stream};
+use tokio::time::sleep;
 
-use self::accounts::{Accounts, Phase};
-use self::run::Run;
-use self::scenario::{Grant, Scenario};
+use self::brokers::Brokers;
+use self::run::{Run, Step};
+use self::scenario::{Fault, Medium, Phase, Scenario};
 
-const BROKERS: usize = 3;
-/// Nothing may arrive later than this after the brokers have a withdrawal.
+/// Nothing may arrive later than this after the brokers have a withdrawal. It is the promise under test, so no event
+/// can replace a wait for it.
 const BOUND: Duration = Duration::from_secs(2);
-/// How long an expiring JWT is valid. The brokers must have loaded it by then.
-const JWT_LIFETIME: Duration = Duration::from_secs(5);
+/// The number of scenarios that take a step at the same time.
+const CONCURRENT_RUNS: usize = 32;
 
-#[tokio::test]
-async fn withdrawn_permissions_and_imports_stop_running_deliveries() {
-    check(&[Grant::Permission, Grant::Import]).await;
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn configured_grants_on_healthy_brokers() {
+    check(Medium::Configuration, Fault::None).await;
 }
 
-#[tokio::test]
-async fn withdrawn_activations_and_expired_accounts_stop_running_deliveries() {
-    check(&[Grant::Activation]).await;
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow: .ci/full test-slow"]
+async fn configured_grants_while_a_broker_is_down() {
+    check(Medium::Configuration, Fault::Down).await;
 }
 
-/// The grants must either all be configured, or all be in JWTs.
-async fn check(grants: &[Grant]) {
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow: .ci/full test-slow"]
+async fn configured_grants_while_a_broker_restarts() {
+    check(Medium::Configuration, Fault::Restart).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow: .ci/full test-slow"]
+async fn preloaded_grants_on_healthy_brokers() {
+    check(Medium::Preload, Fault::None).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow: .ci/full test-slow"]
+async fn preloaded_grants_while_a_broker_is_down() {
+    check(Medium::Preload, Fault::Down).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow: .ci/full test-slow"]
+async fn preloaded_grants_while_a_broker_restarts() {
+    check(Medium::Preload, Fault::Restart).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn pushed_grants_on_healthy_brokers() {
+    check(Medium::Push, Fault::None).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow: .ci/full test-slow"]
+async fn pushed_grants_while_a_broker_is_down() {
+    check(Medium::Push, Fault::Down).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow: .ci/full test-slow"]
+async fn pushed_grants_while_a_broker_restarts() {
+    check(Medium::Push, Fault::Restart).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "slow: .ci/full test-slow"]
+async fn pushed_grants_while_a_broker_cannot_write() {
+    check(Medium::Push, Fault::Unwritable).await;
+}
+
+async fn check(medium: Medium, fault: Fault) {
     let seed: u64 = std::env::var("WEIR_SEED").map_or(1, |it| it.parse().unwrap());
     println!("WEIR_SEED={seed}");
-    let scenarios = Scenario::generate(grants, seed);
-    let accounts = Accounts::new(&scenarios);
-    let files = tempfile::tempdir().unwrap();
-    let mut brokers = start(files.path(), &accounts.config(Phase::Granted)).await;
-    let starts = scenarios
-        .iter()
-        .map(|it| Run::start(it, &accounts, &brokers));
-    let mut runs = join_all(starts).await;
+    let scenarios = Scenario::generate(medium, fault, seed);
+    let mut brokers = Brokers::start(medium, fault, seed, &scenarios).await;
+    let mut runs: Vec<Run<'_>> = scenarios.iter().map(|it| Run::new(it, &brokers)).collect();
+    take_step(&mut runs, Step::Prepare, &brokers).await;
 
-    let expiry = SystemTime::now() + JWT_LIFETIME;
-    reload(&mut brokers, &accounts.config(Phase::Withdrawn { expiry })).await;
-    let until_expiry = match scenarios.iter().any(Scenario::expires) {
-        true => expiry.duration_since(SystemTime::now()).unwrap_or_default(),
-        false => Duration::ZERO,
-    };
-    // This is the promised bound, so it is the one wait that no event can replace.
-    tokio::time::sleep(until_expiry + BOUND).await;
-    join_all(runs.iter_mut().map(|run| run.check_withdrawn(&brokers))).await;
+    // The scenarios that wait for an expiry go last. Their JWTs then need to outlast only their own steps, and the
+    // others are checked right at the bound.
+    let first_expiring = scenarios.partition_point(|it| !it.expires());
+    take_step(&mut runs[..first_expiring], Step::Begin, &brokers).await;
+    take_step(&mut runs[first_expiring..], Step::Begin, &brokers).await;
 
-    reload(&mut brokers, &accounts.config(Phase::Restored)).await;
-    join_all(runs.iter_mut().map(|run| run.check_restored(&brokers))).await;
+    withdraw(&mut runs, &mut brokers, fault).await;
+    sleep(BOUND).await;
+    take_step(&mut runs[..first_expiring], Step::CheckRunning, &brokers).await;
+    sleep(brokers.time_until_expired_for(BOUND)).await;
+    take_step(&mut runs[first_expiring..], Step::CheckRunning, &brokers).await;
+
+    if fault == Fault::Down {
+        brokers.start_faulty().await;
+        take_step(&mut runs, Step::FollowBrokers, &brokers).await;
+        sleep(BOUND).await;
+        take_step(&mut runs, Step::CheckRunning, &brokers).await;
+    }
+    take_step(&mut runs, Step::CheckReconnects, &brokers).await;
+
+    brokers.apply(Phase::Restored).await;
+    take_step(&mut runs, Step::CheckRestored, &brokers).await;
+
+    let failures: Vec<&str> = runs.iter().filter_map(Run::failure).collect();
+    assert!(
+        failures.is_empty(),
+        "{} of {} scenarios failed with WEIR_SEED={seed}:\n{}",
+        failures.len(),
+        runs.len(),
+        failures.join("\n")
+    );
 }
 
-async fn start(dir: &std::path::Path, config: &str) -> Vec<Broker> {
-    let mut setups = Cluster::setups(BROKERS, dir);
-    for setup in &mut setups {
-        config.clone_into(&mut setup.extra);
+/// Returns when every running broker has the withdrawals.
+async fn withdraw(runs: &mut [Run<'_>], brokers: &mut Brokers<'_>, fault: Fault) {
+    match fault {
+        Fault::None => brokers.apply(Phase::Withdrawn).await,
+        Fault::Down => {
+            brokers.kill_faulty().await;
+            take_step(runs, Step::FollowBrokers, brokers).await;
+            brokers.apply(Phase::Withdrawn).await;
+        }
+        Fault::Restart => {
+            brokers.apply(Phase::Withdrawn).await;
+            brokers.kill_faulty().await;
+            brokers.start_faulty().await;
+            take_step(runs, Step::FollowBrokers, brokers).await;
+        }
+        Fault::Unwritable => {
+            brokers.break_faulty_directory();
+            brokers.apply(Phase::Withdrawn).await;
+            brokers.assert_faulty_has_unsaved_accounts().await;
+        }
     }
-    let brokers = join_all(setups.into_iter().map(Broker::start)).await;
-    for broker in &brokers {
-        until("the broker knows the meta leader", async || {
-            let page = broker.setup.json("/jsz").await;
-            let has_leader = page["meta_cluster"]["leader"].is_string();
-            has_leader.then_some(()).ok_or(page)
-        })
-        .await;
-    }
-    brokers
 }
 
-/// Returns when every broker has applied the configuration.
-async fn reload(brokers: &mut [Broker], config: &str) {
-    let reloads = |broker: &Broker| {
-        let log = broker.log();
-        assert!(!log.contains("Failed to reload"), "{log}");
-        log.matches("Reloaded server configuration").count()
-    };
-    let before: Vec<usize> = brokers.iter().map(reloads).collect();
-    for broker in brokers.iter_mut() {
-        broker.reconfigure(config);
-    }
-    for (broker, count) in brokers.iter().zip(before) {
-        until("the broker reloads", async || {
-            (reloads(broker) > count).then_some(()).ok_or("not yet")
-        })
+async fn take_step(runs: &mut [Run<'_>], step: Step, brokers: &Brokers<'_>) {
+    stream::iter(runs)
+        .for_each_concurrent(CONCURRENT_RUNS, |run| run.take(step, brokers))
         .await;
-    }
 }
