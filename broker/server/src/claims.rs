@@ -1,10 +1,13 @@
 //! Applies the limits, imports, exports and mappings of account JWTs, at start-up and whenever a JWT changes.
 
+use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 use engine::Running;
 use identity::jwt::AccountClaims;
+use monitor::{Installed, Sources};
+use parking_lot::Mutex;
 use resolver::Resolver;
 use settings::Options;
 use sockets::Hub;
@@ -21,6 +24,8 @@ pub struct Claims {
     jetstream: Running,
     domain: ArcSwap<Domain>,
     system_account: String,
+    /// By account. An entry changes only after the change has been applied.
+    installed: Arc<Mutex<HashMap<String, Installed>>>,
 }
 
 impl Claims {
@@ -36,6 +41,7 @@ impl Claims {
             jetstream: jetstream.clone(),
             domain: ArcSwap::from_pointee(Domain::of(options)),
             system_account: system_account::name(options),
+            installed: Arc::default(),
         });
         let watcher = claims.clone();
         resolver.on_change(Box::new(move |account, claims| match claims {
@@ -43,6 +49,12 @@ impl Claims {
             None => watcher.remove(account),
         }));
         claims
+    }
+
+    /// Lets monitoring report what has been applied to each account.
+    pub fn expose_to(&self, sources: &Sources) {
+        let installed = self.installed.clone();
+        sources.show_installed(move |account| installed.lock().get(account).copied());
     }
 
     /// Applies all JWTs again after JetStream was turned on or off.
@@ -69,6 +81,11 @@ impl Claims {
         }
         // Users may have been revoked, and permissions or limits changed.
         hub.reauthenticate(account);
+        let installed = Installed {
+            issued_at_s: claims.issued_at_s,
+            is_deleted: false,
+        };
+        self.installed.lock().insert(account.to_owned(), installed);
     }
 
     fn remove(&self, account: &str) {
@@ -81,6 +98,9 @@ impl Claims {
         hub.remove_account(account, CloseReason::AuthenticationExpired);
         // For logins in progress.
         hub.reauthenticate(account);
+        if let Some(installed) = self.installed.lock().get_mut(account) {
+            installed.is_deleted = true;
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -11,8 +12,8 @@ use engine::Engine;
 use identity::creds::token_in;
 use jetstream::ApiError;
 use monitor::{
-    CertificateEnds, JetStreamConfig, JetStreamFacts, JetStreamLimits, Listener, ServerFacts,
-    Sources, Unready, claims,
+    CertificateEnds, Configuration, JetStreamConfig, JetStreamFacts, JetStreamLimits, Listener,
+    ServerFacts, Sources, Unready, claims,
 };
 use pki::ocsp;
 use pki::tls;
@@ -23,7 +24,7 @@ use tokio::net::TcpListener;
 
 use crate::https::{self, Certificates, HttpsListener};
 use crate::switch::Switch;
-use crate::{listen, mqtt, routes, websocket};
+use crate::{listen, mqtt, routes, websocket, with_source};
 
 /// The monitoring listener.
 pub struct Endpoint {
@@ -79,7 +80,24 @@ pub fn sources(
         Phase::LameDuck => Err(Unready::Server("server is in lame duck mode".to_owned())),
         Phase::Stopped => Err(Unready::Server("server is shutting down".to_owned())),
     };
-    Sources::new(hub.clone(), running, facts, healthy)
+    let sources = Sources::new(hub.clone(), running, facts, healthy);
+    if let Some(file) = options.config_file.clone() {
+        sources.show_configuration(move |facts| compare_configuration(&file, facts));
+    }
+    sources
+}
+
+/// Compares the configuration in effect with its file, the includes and the operator JWTs that it names.
+fn compare_configuration(file: &Path, facts: &ServerFacts) -> Configuration {
+    let Ok(written) = with_source(|source| Options::read(file, source)) else {
+        return Configuration::Unreadable;
+    };
+    let operators = written.operators.iter();
+    let operators: Vec<&str> = operators.map(|operator| token_in(&operator.text)).collect();
+    match written.config_digest == facts.config_digest && operators == facts.trusted_operators_jwt {
+        true => Configuration::Current,
+        false => Configuration::Outdated,
+    }
 }
 
 /// The server facts after a reload to these options. Ports are unchanged.
@@ -127,6 +145,8 @@ fn facts(options: &Options, hub: &Hub) -> ServerFacts {
         websocket: websocket::varz(options),
         mqtt: mqtt::varz(options),
         metadata: options.server_metadata.clone(),
+        has_account_jwts: options.has_account_jwts(),
+        has_account_server: matches!(options.resolver, Some(options::Resolver::Url(_))),
         trusted_operators_claim: operators.iter().filter_map(|text| claims(text)).collect(),
         trusted_operators_jwt: operators.into_iter().map(str::to_owned).collect(),
         cluster_urls: routes::urls(options)

@@ -71,6 +71,7 @@ pub async fn serve(flags: Flags, configured: Options, log: Log) -> anyhow::Resul
     let endpoint = monitoring::bind(&options).await?;
     let sources = monitoring::sources(&options, &hub, &jetstream, endpoint.as_ref());
     trust.expose_to(&sources);
+    claims.expose_to(&sources);
     let profiles = monitoring::profile(&options, &hub).await?;
     let mut ports = listeners.ports(&options);
     if let Some(endpoint) = &endpoint {

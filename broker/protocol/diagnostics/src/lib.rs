@@ -3,6 +3,7 @@
 //! A report has no diagnoses, no payloads and no secrets. Every list is bounded. Times are in seconds, and counters run from
 //! the broker's start. Any field may be missing in the report of another release.
 
+pub mod access;
 pub mod health;
 pub mod set_aside;
 

@@ -19,6 +19,7 @@
 //! Start with [`varz::varz`], then `http`.
 
 mod access;
+pub mod accessz;
 pub mod accountz;
 mod certificate;
 mod claims;
@@ -58,6 +59,7 @@ pub mod varz;
 
 pub use axum::serve::Listener;
 pub use claims::claims;
+pub use diagnostics::access::{Configuration, Installed};
 pub use feature_flags::FeatureFlags;
 pub use http::serve;
 pub use profiling::serve_profiles;

@@ -9,6 +9,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use diagnostics::access::{Configuration, Installed};
 use engine::verdict::Verdict;
 use engine::{Engine, Queue, Running};
 use parking_lot::{Mutex, RwLock};
@@ -31,6 +32,8 @@ pub struct Sources {
     queues: Mutex<Vec<(&'static str, QueueLength)>>,
     tokens: OnceLock<Tokens>,
     trust: OnceLock<Trust>,
+    installed: OnceLock<InstalledLookup>,
+    configuration: OnceLock<ConfigurationCheck>,
     pub(crate) cpu: CpuMeter,
     sequence: AtomicU64,
 }
@@ -59,6 +62,12 @@ type Tokens = Box<dyn Fn(&str) -> Option<AccountToken> + Send + Sync>;
 
 /// Returns the counters of logins and certificate checks.
 type Trust = Box<dyn Fn() -> TrustStats + Send + Sync>;
+
+/// Finds the last change that was applied to an account.
+type InstalledLookup = Box<dyn Fn(&str) -> Option<Installed> + Send + Sync>;
+
+/// Compares the configuration in effect with the files.
+type ConfigurationCheck = Box<dyn Fn(&ServerFacts) -> Configuration + Send + Sync>;
 
 /// Returns the length of a queue.
 type QueueLength = Box<dyn Fn() -> usize + Send + Sync>;
@@ -97,6 +106,9 @@ pub struct ServerFacts {
     /// The same for the MQTT listener.
     pub mqtt: serde_json::Map<String, serde_json::Value>,
     pub metadata: BTreeMap<String, String>,
+    pub has_account_jwts: bool,
+    /// Whether the resolver fetches JWTs from a URL.
+    pub has_account_server: bool,
     pub trusted_operators_jwt: Vec<String>,
     /// The claims of the trusted operators' tokens, as JSON.
     pub trusted_operators_claim: Vec<serde_json::Value>,
@@ -190,6 +202,8 @@ impl Sources {
             queues: Mutex::default(),
             tokens: OnceLock::new(),
             trust: OnceLock::new(),
+            installed: OnceLock::new(),
+            configuration: OnceLock::new(),
             cpu: CpuMeter::new(),
             sequence: AtomicU64::new(0),
         })
@@ -260,6 +274,31 @@ impl Sources {
     pub(crate) fn trust(&self) -> TrustStats {
         let trust = self.trust.get().map(|trust| trust());
         trust.unwrap_or_default()
+    }
+
+    /// Registers the lookup for the changes that were applied to accounts. Only the first call has an effect.
+    pub fn show_installed(
+        &self,
+        lookup: impl Fn(&str) -> Option<Installed> + Send + Sync + 'static,
+    ) {
+        self.installed.set(Box::new(lookup)).ok();
+    }
+
+    pub(crate) fn installed(&self, account: &str) -> Option<Installed> {
+        self.installed.get().and_then(|lookup| lookup(account))
+    }
+
+    /// Registers the comparison with the configuration file, which may block. Only the first call has an effect.
+    pub fn show_configuration(
+        &self,
+        check: impl Fn(&ServerFacts) -> Configuration + Send + Sync + 'static,
+    ) {
+        self.configuration.set(Box::new(check)).ok();
+    }
+
+    pub(crate) fn configuration(&self) -> Configuration {
+        let check = self.configuration.get();
+        check.map_or(Configuration::Current, |check| check(&self.facts()))
     }
 
     /// Registers a queue that does not belong to JetStream.

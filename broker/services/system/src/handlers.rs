@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use monitor::accessz::{self, AccesszOptions};
 use monitor::options::{AccountStatzOptions, ConnzOptions, JszOptions, LeafzOptions, SubszOptions};
 use monitor::safez::{self, SafezOptions};
 use monitor::statsz::{self, ServerInfo};
@@ -97,6 +98,12 @@ async fn server_response(
         }
         ServerEndpoint::Profilez => pages.data(profilez::profilez(&options(body)?).await),
         ServerEndpoint::Diagz => pages.data(diagz::diagz(sources, &options(body)?)),
+        ServerEndpoint::Accessz => {
+            let options: AccesszOptions = options(body)?;
+            let sources = sources.clone();
+            let report = tokio::task::spawn_blocking(move || accessz::accessz(&sources, &options));
+            pages.result(report.await)
+        }
         ServerEndpoint::Expvarz => pages.data(expvarz::expvarz()),
         ServerEndpoint::Ipqueuesz => pages.data(ipqueuesz::ipqueuesz(sources, &options(body)?)),
         ServerEndpoint::Raftz => {

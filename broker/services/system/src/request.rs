@@ -40,11 +40,13 @@ impl RequestKind {
         matches!(self, RequestKind::OwnAccount(_) | RequestKind::User)
     }
 
-    /// Whether the request is slow, because it queries other servers or collects a profile.
+    /// Whether the request is slow, because it queries other servers, collects a profile or reads files.
     pub fn is_slow(self) -> bool {
         let is_slow_endpoint = matches!(
             self,
-            RequestKind::Server(ServerEndpoint::Safez | ServerEndpoint::Profilez)
+            RequestKind::Server(
+                ServerEndpoint::Safez | ServerEndpoint::Profilez | ServerEndpoint::Accessz
+            )
         );
         is_slow_endpoint || self == RequestKind::ClusterSubscribers
     }
@@ -83,6 +85,7 @@ pub enum ServerEndpoint {
     Ipqueuesz,
     Raftz,
     Diagz,
+    Accessz,
 }
 
 impl ServerEndpoint {
@@ -104,6 +107,7 @@ impl ServerEndpoint {
         ("IPQUEUESZ", ServerEndpoint::Ipqueuesz),
         ("RAFTZ", ServerEndpoint::Raftz),
         ("DIAGZ", ServerEndpoint::Diagz),
+        ("ACCESSZ", ServerEndpoint::Accessz),
     ];
 }
 
