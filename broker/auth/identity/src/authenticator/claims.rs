@@ -37,6 +37,17 @@ impl Authenticator {
         origin: Origin,
         context: Context<'_>,
     ) -> Result<(Login, Option<Arc<AccountClaims>>), AuthError> {
+        let (candidate, account) = self.user_candidate(user, origin, context)?;
+        Ok((candidate.admit(context)?, account))
+    }
+
+    /// The part of [`Self::verify_user`] that comes before the checks of the connection.
+    pub(super) fn user_candidate<'a>(
+        &self,
+        user: &'a UserClaims,
+        origin: Origin,
+        context: Context<'_>,
+    ) -> Result<(Candidate<'a>, Option<Arc<AccountClaims>>), AuthError> {
         if !user.is_valid_at(context.attempt.now_s) {
             return Err(AuthError::UserTime);
         }
@@ -56,7 +67,7 @@ impl Authenticator {
             (None, user.body.limits.clone())
         };
         let candidate = candidate(user, account.as_deref(), limits, origin, context)?;
-        Ok((candidate.admit(context)?, account))
+        Ok((candidate, account))
     }
 
     /// The JWT that the client presents, or else the default sentinel.
