@@ -482,6 +482,10 @@ async fn try_delete(
     registry
         .claims_request("$SYS.REQ.CLAIMS.DELETE", token)
         .await?;
+    // That was only the first broker's response. A broker that is down is not awaited: it gets the deletion from its peers.
+    if !registry.lookup_all(&account).await?.is_empty() {
+        return Err(Error::Unconfirmed);
+    }
     escrow::discard(registry, place, &open).await?;
     if open.ledger.revocations.is_empty() {
         registry.remove_ledger(open).await?;

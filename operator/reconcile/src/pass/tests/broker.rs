@@ -15,7 +15,7 @@ use crate::broker::{Broker, Caller, RequestError};
 pub(super) struct FakeBroker {
     operator: String,
     is_reachable: AtomicBool,
-    /// Whether updates are acknowledged and not applied.
+    /// Whether updates and deletions are acknowledged and not applied.
     pub(super) drops_updates: AtomicBool,
     /// Whether JetStream requests fail, while those about accounts succeed.
     pub(super) lacks_leader: AtomicBool,
@@ -153,7 +153,9 @@ impl FakeBroker {
                 json!({"data": accounts}).to_string().into_bytes()
             }
             ["$SYS", "REQ", "CLAIMS", "DELETE"] => {
-                self.claims.lock().clear();
+                if !self.drops_updates.load(Ordering::Relaxed) {
+                    self.claims.lock().clear();
+                }
                 json!({"data": {"code": 200}}).to_string().into_bytes()
             }
             ["$SYS", "REQ", "CLAIMS", "UPDATE"] => self.push(payload).to_string().into_bytes(),

@@ -142,3 +142,20 @@ fn deleting_an_account_with_retained_messages_needs_approval() {
         Some([(api::APPROVE_ANNOTATION.to_owned(), change.to_owned())].into());
     assert!(again(&account).is_gone);
 }
+
+#[test]
+fn an_account_is_not_gone_while_a_broker_that_responds_still_has_it() {
+    let world = World::new();
+    let set = read(&account("deletionPolicy: Delete"));
+    assert!(world.pass(&set).is_synced());
+    let remaining = ResourceSet::default();
+    let removed = remaining.removed_since(&set, Timestamp::UNIX_EPOCH);
+    let deleted = removed.into_iter().next().expect("the Account");
+    let delete = || block_on(world.reconciler.reconcile_one(&remaining, &deleted));
+    world.broker.drops_updates.store(true, Ordering::Relaxed);
+    let held = delete();
+    assert!(!held.is_gone);
+    assert_eq!(reason(&held), "BrokerNotReady");
+    world.broker.drops_updates.store(false, Ordering::Relaxed);
+    assert!(delete().is_gone);
+}
