@@ -1,5 +1,6 @@
 //! Tests with real broker processes. They are one program, because each program has to be linked.
 
+mod access;
 mod account_versions;
 mod api_details;
 mod archive;

@@ -85,6 +85,13 @@ pub struct Configured {
     pub log: PathBuf,
 }
 
+impl Configured {
+    pub fn client_url(&self) -> String {
+        let port = self.monitor.port().saturating_sub(MONITOR_PORT_OFFSET);
+        format!("nats://{}", SocketAddr::new(self.monitor.ip(), port))
+    }
+}
+
 pub fn configured(data: &Path) -> anyhow::Result<Vec<Configured>> {
     let names = (0..BROKERS_MAX)
         .map(broker_name)

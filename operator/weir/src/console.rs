@@ -125,6 +125,30 @@ pub async fn connect_system(
     Ok((client, forward))
 }
 
+/// A Cluster's brokers and the login to its system account: that of the flags, or else one from the Cluster's keys.
+pub async fn system_of_cluster(
+    cluster: &str,
+    namespace: &str,
+    kubeconfig: Kubeconfig,
+    connection: Flags,
+) -> anyhow::Result<(Servers, Caller, Forward)> {
+    let options = Options {
+        cluster: Some(cluster.to_owned()),
+        namespace: Some(namespace.to_owned()),
+        as_user: None,
+        system_creds: None,
+        port: None,
+        kubeconfig,
+        connection,
+    };
+    let (mut access, forward) = cluster::access(&options).await?;
+    let caller = match access.accounts.pop() {
+        Some((_, given)) if options.connection.has_credentials() => given,
+        _ => access.system.map_err(anyhow::Error::msg)?,
+    };
+    Ok((access.servers, caller, forward))
+}
+
 async fn access(options: &Options) -> anyhow::Result<(Access, Option<Forward>)> {
     if is_direct(options).await {
         return Ok((direct(options)?, None));

@@ -7,6 +7,7 @@
 //! Under the name `kubectl-weir` it is a plugin of kubectl. `status` and `diff` show what the operator
 //! reports (`kubernetes`), `doctor` finds what is wrong, and `export` writes what any NATS servers have as resources.
 
+mod access;
 mod backup;
 mod bridges;
 mod brokers;
@@ -68,6 +69,8 @@ enum Command {
     Status(Reporting<kubernetes::Where>),
     /// Find what is wrong with a Cluster, a directory of `weir up` or any brokers. Exits with 1 if something is.
     Doctor(Box<Reporting<doctor::Options>>),
+    /// Show what a user can reach, and whether every broker has applied a withdrawal. Exits with 1 if one has not.
+    Access(Box<Reporting<access::Options>>),
     /// Show drift between resources and the configuration on the servers.
     Diff(Reporting<kubernetes::Where>),
     /// Restart the brokers of a Cluster one at a time, as a rolling update does.
@@ -155,6 +158,7 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Up(options) => up::run(&options).await,
         Command::Status(place) => status::run(&place.select()).await,
         Command::Doctor(options) => doctor::run(&options.select()).await,
+        Command::Access(options) => access::run(&options.select()).await,
         Command::Diff(place) => diff::run(&place.select()).await,
         Command::Restart(options) => operations::restart(&options.select()).await,
         Command::Rebalance(target) => operations::rebalance(&target.select()).await,

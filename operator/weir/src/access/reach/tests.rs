@@ -1,0 +1,186 @@
+use identity::{PermissionRules, Permissions};
+use serde_json::{Value, json};
+
+use super::*;
+
+fn shop() -> Inventory {
+    let stream = |config: Value, consumers: Value| {
+        let consumers = consumers.as_object().into_iter().flatten();
+        let consumers =
+            consumers.map(|(name, config)| (name.clone(), Consumer::from(config.clone())));
+        let name = config["name"].as_str().unwrap().to_owned();
+        let stream = Stream {
+            config: config.into(),
+            consumers: consumers.collect(),
+        };
+        (name, stream)
+    };
+    let streams = [
+        stream(
+            json!({"name": "ORDERS", "subjects": ["orders.>"]}),
+            json!({
+                "shipping": {"durable_name": "shipping", "filter_subject": "orders.placed"},
+                "tail": {"deliver_subject": "_INBOX.8Kq3vXo1"},
+            }),
+        ),
+        stream(
+            json!({"name": "COPY", "mirror": {"name": "ORDERS"}}),
+            Value::Null,
+        ),
+        stream(
+            json!({"name": "KV_settings", "subjects": ["$KV.settings.>"]}),
+            Value::Null,
+        ),
+    ];
+    let import = Import {
+        account: "BANK".to_owned(),
+        subject: "bank.$1".to_owned(),
+        is_service: true,
+    };
+    Inventory {
+        streams: streams.into(),
+        imports: [import].into(),
+        has_jetstream: true,
+        ..Inventory::default()
+    }
+}
+
+fn reach_with(rules: Value, inventory: &Inventory) -> Reach {
+    let rules: PermissionRules = serde_json::from_value(rules).unwrap();
+    let mut login = Login::unrestricted("A", "web");
+    login.permissions = Permissions::new(rules.with_private_inboxes());
+    let mut account = AccountClaims::new("A");
+    account.body.private_inboxes = true;
+    of(&login, &account, inventory)
+}
+
+/// The reach of a user that receives replies, and may publish to these subjects.
+fn publishing(allow: &[&str]) -> Reach {
+    let rules = json!({"publish": {"allow": allow}, "subscribe": {"allow": ["_INBOX.>"]}});
+    reach_with(rules, &shop())
+}
+
+fn subjects(ways: &Ways) -> Vec<&str> {
+    let subjects = ways.0.iter().flat_map(|way| &way.scope.subjects);
+    subjects.map(String::as_str).collect()
+}
+
+#[test]
+fn a_publisher_writes_to_the_stream_and_its_mirror_and_reads_nothing() {
+    let reach = publishing(&["orders.placed"]);
+    assert_eq!(Vec::from_iter(reach.streams.keys()), ["COPY", "ORDERS"]);
+    let orders = &reach.streams["ORDERS"];
+    assert_eq!(subjects(&orders.write), ["orders.placed"]);
+    assert!(orders.read.is_empty() && orders.consumers.is_empty());
+    assert!(reach.imports.is_empty());
+    assert_eq!(reach.replies.reads_others_via, None);
+}
+
+#[test]
+fn a_worker_reads_what_its_consumer_filters() {
+    let reach = publishing(&[
+        "$JS.API.CONSUMER.MSG.NEXT.ORDERS.shipping",
+        "$JS.ACK.ORDERS.shipping.>",
+        "$JS.ACK.*.*.ORDERS.shipping.>",
+    ]);
+    let orders = &reach.streams["ORDERS"];
+    assert_eq!(subjects(&orders.read), ["orders.placed"]);
+    assert_eq!(
+        json!(orders.consumers),
+        json!({"shipping": ["receive", "acknowledge"]})
+    );
+}
+
+#[test]
+fn every_way_to_read_a_whole_stream_is_found() {
+    for permitted in [
+        "$JS.API.STREAM.MSG.GET.ORDERS",
+        "$JS.API.DIRECT.GET.ORDERS",
+        "$JS.API.DIRECT.GET.COPY",
+        "$JS.API.STREAM.SNAPSHOT.ORDERS",
+        "$JS.API.CONSUMER.CREATE.ORDERS",
+        "$JS.API.CONSUMER.CREATE.ORDERS.mine",
+        "$JS.API.CONSUMER.CREATE.ORDERS.mine.*",
+        "$JS.API.CONSUMER.DURABLE.CREATE.ORDERS.mine",
+        "$JS.API.CONSUMER.INFO.ORDERS.tail",
+        "$JS.API.STREAM.CREATE.MINE",
+        "$JS.API.STREAM.UPDATE.KV_settings",
+        "$JS.API.STREAM.RESTORE.MINE",
+        "$SYS.REQ.ACCOUNT.PING.CONNZ",
+        ">",
+    ] {
+        let reach = publishing(&[permitted]);
+        assert_eq!(
+            subjects(&reach.streams["ORDERS"].read),
+            [">"],
+            "{permitted}"
+        );
+    }
+}
+
+#[test]
+fn a_user_that_creates_a_stream_reaches_the_whole_account() {
+    let reach = publishing(&["$JS.API.STREAM.CREATE.MINE"]);
+    for stream in ["ORDERS", "COPY", "KV_settings"].map(|name| &reach.streams[name]) {
+        assert_eq!(subjects(&stream.read), [">"]);
+        assert_eq!(subjects(&stream.write), [">"]);
+    }
+    assert_eq!(subjects(&reach.imports[0].reach), ["bank.*"]);
+    assert_eq!(reach.replies.reads_others_via, Some(VIA_OWN_STREAM));
+}
+
+#[test]
+fn a_bucket_shows_keys_and_a_denied_key_is_still_read_through_a_filter() {
+    let rules = json!({
+        "publish": {
+            "allow": ["$KV.settings.flags.*", "$JS.API.CONSUMER.CREATE.KV_settings.*.$KV.settings.flags.*"],
+            "deny": ["$KV.settings.flags.root", "$JS.API.CONSUMER.CREATE.KV_settings.*.$KV.settings.flags.root"],
+        },
+        "subscribe": {"allow": ["_INBOX_user.web.>"]},
+    });
+    let reach = reach_with(rules, &shop());
+    let bucket = &reach.streams["KV_settings"];
+    assert_eq!(
+        json!(bucket.write),
+        json!([{"subjects": ["flags.*"], "except": ["flags.root"], "via": null}])
+    );
+    assert_eq!(bucket.read.0[0].scope, Scope::of(["flags.>".to_owned()]));
+    assert_eq!(reach.replies.prefix.as_deref(), Some("_INBOX_user.web"));
+}
+
+#[test]
+fn denying_the_api_leaves_its_form_in_a_domain_open() {
+    let rules = json!({"publish": {"deny": ["$JS.API.>"]}});
+    let mut inventory = shop();
+    let deletes = |inventory: &Inventory| {
+        let reach = reach_with(rules.clone(), inventory);
+        reach.streams["ORDERS"].operations.contains(&"delete")
+    };
+    assert!(!deletes(&inventory));
+    inventory.domains.insert("hub".to_owned());
+    assert!(deletes(&inventory));
+}
+
+#[test]
+fn a_responder_that_can_send_itself_requests_writes_anywhere() {
+    let writes = |publish: &str| {
+        let rules = json!({
+            "publish": {"allow": [publish]},
+            "subscribe": {"allow": ["price"]},
+            "allow_responses": {"max_msgs": 1, "expires_ns": -1},
+        });
+        reach_with(rules, &shop()).streams.contains_key("ORDERS")
+    };
+    assert!(writes("price") && !writes("log"));
+}
+
+#[test]
+fn an_unrestricted_user_reads_the_replies_to_others() {
+    let reach = reach_with(json!({}), &shop());
+    assert_eq!(
+        reach.replies.reads_others_via,
+        Some("a wildcard subscription")
+    );
+    assert_eq!(subjects(&reach.publish), [">"]);
+    assert!(reach.notes.is_empty());
+}
