@@ -1,8 +1,8 @@
-//! The notice that a consumer's waiting pulls must end, because their receiver has lost its grant.
+//! The notice that a consumer must stop sending to some subjects, because their receiver has lost its grant.
 //!
-//! It is sent to the consumer's pull subject, with a reply subject that clients cannot use. Its payload lists the
-//! exact reply subjects of the pulls, one on each line. The first line is malformed JSON, so a server that does not
-//! know the notice refuses it as a bad request and delivers nothing.
+//! It is sent to the consumer's pull subject, or to the ack subject of a delivery that was refused, with a reply subject
+//! that clients cannot use. Its payload lists the exact subjects, one on each line. The first line is neither JSON nor
+//! an ack, so a server that does not know the notice delivers and acknowledges nothing for it.
 
 /// The reply subject of a notice.
 pub const REPLY: &[u8] = b"$JS.WITHDRAWN";

@@ -19,6 +19,7 @@ mod pace;
 mod priority;
 mod pulls;
 mod push;
+mod refusals;
 mod report;
 mod retries;
 mod text;
@@ -109,6 +110,7 @@ pub struct Delivery {
     redelivery: Redelivery,
     dead_letters: dead_letters::Copying,
     mode: Mode,
+    series: Option<refusals::Series>,
     pace: Pace,
     /// `None` unless the consumer has a delivery rate.
     throttle: Option<Box<Throttle>>,
@@ -152,6 +154,7 @@ impl Delivery {
             redelivery: Redelivery::new(&config, &state),
             dead_letters: dead_letters::Copying::default(),
             mode,
+            series: None,
             pace: Pace::new(&config, max_message_bytes, source.last_seq()),
             throttle: None,
             sample_credit: 0,
@@ -528,6 +531,7 @@ impl Delivery {
             deliveries,
         } = candidate;
         self.record_delivery(now_ns, pick, &message.subject, deliveries);
+        self.note_destination(&to, &ack);
         out.push(Action::Deliver {
             to,
             message,

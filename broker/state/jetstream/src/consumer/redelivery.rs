@@ -1,7 +1,7 @@
 //! Tracks which pending messages must be redelivered, and when.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap, VecDeque};
 
 use crate::consumer::config::{AckPolicy, ConsumerConfig};
 use crate::consumer::state::{Pending, State};
@@ -25,6 +25,8 @@ pub(super) struct Redelivery {
     /// The current ticket of each queued stream sequence. A queue entry with any other ticket is stale.
     tickets: BTreeMap<u64, u64>,
     last_ticket: u64,
+    /// The queued messages whose last delivery was refused. The state cannot show that for a first delivery.
+    refused: BTreeSet<u64>,
 }
 
 /// How long a message keeps its `max_ack_pending` slot after a delivery. With lanes, this is at most the first ack
@@ -82,6 +84,8 @@ impl Redelivery {
         subject::work::add(state.pending().len());
         self.tickets
             .retain(|stream_seq, _| state.pending().contains_key(stream_seq));
+        self.refused
+            .retain(|stream_seq| self.tickets.contains_key(stream_seq));
         if config.ack_policy == AckPolicy::FlowControl {
             // This ack policy has no ack wait.
             return self.deadlines.clear();
@@ -173,14 +177,27 @@ impl Redelivery {
         self.tickets.contains_key(&stream_seq)
     }
 
+    /// Exempts a queued message from `max_deliver` until it leaves the queue.
+    pub(super) fn mark_refused(&mut self, stream_seq: u64) {
+        if self.is_queued(stream_seq) {
+            self.refused.insert(stream_seq);
+        }
+    }
+
+    pub(super) fn is_refused(&self, stream_seq: u64) -> bool {
+        self.refused.contains(&stream_seq)
+    }
+
     /// Takes a message out of the queue.
     pub(super) fn take(&mut self, stream_seq: u64) {
         self.tickets.remove(&stream_seq);
+        self.refused.remove(&stream_seq);
     }
 
     /// Takes all messages up to `stream_seq` out of the queue.
     pub(super) fn take_through(&mut self, stream_seq: u64) {
         self.tickets = self.tickets.split_off(&(stream_seq + 1));
+        self.refused.retain(|refused| *refused > stream_seq);
     }
 
     /// How many messages are queued.

@@ -20,6 +20,7 @@ impl Delivery {
             && (self.state.pending().get(&stream_seq))
                 .is_some_and(|it| reaches_limit(it.deliveries))
             && self.state.hold(stream_seq) != Some(Hold::Released)
+            && !self.redelivery.is_refused(stream_seq)
     }
 
     /// Whether a message is given up as soon as its last delivery fails. nats-server waits until the message is next to

@@ -8,4 +8,5 @@ mod interleavings;
 mod priorities;
 mod pulls;
 mod pushes;
+mod refusals;
 mod starts;

@@ -85,6 +85,7 @@ impl Delivery {
             Mode::Push(push) => push.restart(),
             Mode::Pull(pulls) => pulls.has_changed = true,
         }
+        self.series = None;
         self.last_delivered_ns = None;
         self.last_acked_ns = None;
         let (scheduler, mut cx) = self.scheduling(source);

@@ -27,6 +27,7 @@ impl Consumers {
         while let Some(request) = requests.next() {
             match request.kind {
                 RequestKind::Pull => self.pull(replica, request, out),
+                RequestKind::Ack if is_notice(&request) => self.refused(replica, &request, out),
                 RequestKind::Ack => self.ack(replica, request, &mut requests, out),
                 RequestKind::FlowControl => self.flow_control(replica, &request),
                 RequestKind::Throttled => crate::leader::rate_limit::answer(replica, request, out),
@@ -99,6 +100,7 @@ impl Consumers {
                 if let Some(next) = following.as_slice().first()
                     && let Some(same) = AckSubject::parse(&next.subject)
                     && next.kind == RequestKind::Ack
+                    && !is_notice(next)
                     && same.consumer == ack.consumer
                 {
                     handle(same, next);
@@ -108,6 +110,27 @@ impl Consumers {
                 }
             }
         });
+        self.perform(replica, id, actions, out);
+    }
+
+    /// Handles the notice that a server has refused to pass a delivery on to its receiver.
+    fn refused(&mut self, replica: &Replica, notice: &Request, out: &mut Vec<Outgoing>) {
+        let Some(ack) = AckSubject::parse(&notice.subject) else {
+            return;
+        };
+        let Some(id) = self.wake_token(ack.consumer) else {
+            return;
+        };
+        let destinations = withdrawn_pulls::decode(withdrawn_pulls::REPLY, &notice.payload);
+        let now_ns = replica.now_ns();
+        let mut actions = Vec::new();
+        self.with_source(replica, id, |delivery, source| {
+            for to in destinations.iter().flatten() {
+                delivery.refused(now_ns, to, &ack.token, source, &mut actions);
+            }
+        });
+        // Another client may have subscribed to the deliver subject since, and its watch have fired already.
+        self.polled.insert(id);
         self.perform(replica, id, actions, out);
     }
 
@@ -147,4 +170,9 @@ impl Consumers {
 pub fn nobody_listens(subject: &[u8], reply: Bytes) -> Outgoing {
     let headers = Builder::with_status(503, "").add("Nats-Subject", subject);
     Outgoing::status(reply, headers.build().into())
+}
+
+/// Whether a request is a notice of [`withdrawn_pulls`].
+fn is_notice(request: &Request) -> bool {
+    request.reply.as_deref() == Some(withdrawn_pulls::REPLY)
 }
