@@ -52,6 +52,7 @@ mod placement_memory;
 mod quorum_loss;
 mod quotas;
 mod rate_limits;
+mod receivers;
 mod reference;
 mod refusals;
 mod restart;

@@ -8,7 +8,7 @@ pub const TOOLS_PREFIX: &str = "_INBOX_weir";
 /// A User's private prefix is this and one more token.
 pub const USERS_PREFIX: &str = "_INBOX_user";
 /// The start of every prefix.
-const COMMON_PREFIX: &str = "_INBOX";
+pub const COMMON_PREFIX: &str = "_INBOX";
 
 /// The inboxes that begin with one token.
 struct Family {
@@ -49,7 +49,7 @@ pub fn contain(subject: &[u8]) -> bool {
 }
 
 /// Whether a filter matches inboxes whose random token it does not name.
-pub(crate) fn are_spanned_by(filter: &[u8]) -> bool {
+pub fn are_spanned_by(filter: &[u8]) -> bool {
     FAMILIES.iter().any(|family| {
         let mut naming = subject::tokens(filter).take(family.naming_tokens);
         subject::overlaps(filter, family.subjects.as_bytes())

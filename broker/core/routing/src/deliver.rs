@@ -8,16 +8,19 @@
 //! - [`retained`]: retained messages between MQTT session stores.
 //! - [`imported`]: subscribers in an account that imports a stream.
 //! - [`service`], [`responses`] and [`latency`]: requests to an imported service, their responses and their timing.
+//! - [`receivers`] and [`consumer_access`]: which consumers may deliver to an inbox.
 //! - [`withdrawal`]: ends the deliveries whose grant is gone.
 //!
 //! The parts are one unit because delivery is recursive: a message that crosses an import, a response that returns
 //! through one and a latency event are each delivered again, in another account or on another subject.
 
+mod consumer_access;
 mod encoded;
 mod hops;
 mod imported;
 mod latency;
 mod queue;
+mod receivers;
 mod reply;
 mod responses;
 mod retained;
@@ -31,7 +34,7 @@ use subject::Matches;
 use wire::encode;
 
 use self::hops::{Hop, Hops};
-pub(crate) use self::reply::to_requester;
+pub(crate) use self::{receivers::is_forged_notice, reply::to_requester};
 pub use crate::model::message::{Encoded, Encoder, Message, PASSES_MAX, Relayed};
 use crate::{
     backlog::{is_critical, settle},
@@ -278,9 +281,9 @@ fn accepts_when_behind(message: &Message<'_>, target: &Connection) -> bool {
     !is_dropped
 }
 
-/// Checks `echo`, and denied subjects inside a wildcard subscription.
+/// Checks `echo`, denied subjects inside a wildcard subscription, and the permission for a consumer.
 #[inline(always)]
-fn may_receive(message: &Message<'_>, sub: &Sub, target: &Connection) -> bool {
+fn may_receive(message: &Message<'_>, sub: &Sub, target: &Arc<Connection>) -> bool {
     if message.origin.connection == target.id
         && message.origin.kind == OriginKind::Client
         && !target.has_trait(traits::ECHO)
@@ -288,6 +291,7 @@ fn may_receive(message: &Message<'_>, sub: &Sub, target: &Connection) -> bool {
         return false;
     }
     !sub.denies_delivery(&message.subject, message.shown.as_deref())
+        && !receivers::refuses(message, sub, target)
 }
 
 /// The reason why [`to_client`] does not deliver, for the trace.

@@ -5,7 +5,6 @@
 //! [`Inbound`](crate::link::inbound::Inbound) for links, and [`Publisher`](crate::publisher::Publisher) for the server.
 
 mod confinement;
-mod reads;
 mod sender;
 mod throttle;
 

@@ -93,7 +93,11 @@ impl Account {
     /// Atomically replaces a remote subscription with one that differs only in its weight.
     pub(crate) fn replace(&self, old: &Sub, new: &Sub) {
         let mut index = self.index.write();
-        index.remove(old);
+        if !index.remove(old) {
+            // It was suspended, so there is nothing to replace.
+            drop(index);
+            return self.insert(new);
+        }
         index.insert(new);
         let difference = i64::from(new.weight) - i64::from(old.weight);
         self.count(&mut index, Change::of(new, difference));

@@ -18,6 +18,7 @@ pub(crate) mod link;
 pub mod mesh;
 pub(crate) mod message;
 pub(crate) mod pending;
+pub(crate) mod receiver;
 pub(crate) mod registry;
 pub(crate) mod responses;
 pub(crate) mod shadows;

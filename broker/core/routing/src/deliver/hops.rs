@@ -6,7 +6,7 @@ use budget::{Reason, Ticket};
 use smallvec::SmallVec;
 use wire::{Field, oversized::Oversized};
 
-use super::{LINE_OVERHEAD_BYTES, MaybeTrace, line_size};
+use super::{LINE_OVERHEAD_BYTES, MaybeTrace, line_size, receivers};
 use crate::{
     backlog::{admit_to_link, link_ticket, settle},
     backpressure,
@@ -67,7 +67,7 @@ impl<'a> Hop<'a> {
                 && !shown.is_some_and(|shown| link.filter.permissions.denies_delivery(shown, queue))
         };
         let is_allowed = match import {
-            None => allows(&message.subject),
+            None => allows(&message.subject) && !receivers::refuses(message, sub, &link.connection),
             Some(import) => import
                 .imported(message)
                 .is_some_and(|subject| allows(&subject)),

@@ -4,10 +4,11 @@
 //! The server that imported the request subscribes to it, and forwards the response to the requester's reply subject.
 
 use std::{
-    sync::{Arc, Weak},
+    sync::{Arc, Weak, atomic::Ordering},
     time::Instant,
 };
 
+use subject::Matches;
 use wire::{Field, headers};
 
 use super::{NoTrace, latency::Outcome};
@@ -177,9 +178,10 @@ impl Handler for Listener {
             export: None,
             chain: Some(&chain),
         };
-        let delivered = deliver::deliver_uncached(&message, NoTrace);
-        if !delivered {
+        let matches = expected.account.matches(&subject);
+        if !deliver::deliver(&message, &matches, NoTrace) {
             self.responses.forget(token);
+            report_if_refused(response, &matches);
         }
         if let Some(measure) = &expected.measure {
             measure.report(Outcome::Responded(response.origin));
@@ -202,5 +204,14 @@ impl Listener {
             measure: None,
         })?;
         Some(responses.subject(token))
+    }
+}
+
+/// Reports a consumer's delivery that the requester may not receive, in the exporting account.
+fn report_if_refused(response: &Delivery<'_>, requesters: &Matches<Sub>) {
+    let has_refused = |sub: &Sub| sub.has_refused.load(Ordering::Relaxed);
+    if response.reply.starts_with(reserved::ACK) && requesters.plain().any(has_refused) {
+        let exporter = response.account;
+        exporter.report_refusal(response.reply, response.routed);
     }
 }

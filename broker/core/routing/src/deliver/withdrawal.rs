@@ -57,13 +57,22 @@ impl Account {
     }
 
     /// Ends the pulls that were sent to `subject`, which is mapped already, with exactly one of these reply subjects.
-    pub(crate) fn end_pulls(self: &Arc<Self>, subject: &[u8], replies: &[Vec<u8>]) {
-        let mut matches = self.matches(subject);
-        for sub in matches.plain() {
+    fn end_pulls(self: &Arc<Self>, subject: &[u8], replies: &[Vec<u8>]) {
+        for sub in self.matches(subject).plain() {
             if let Target::Service(link) = &sub.target {
                 self.end_imported_pulls(link, subject, replies);
             }
         }
+        self.send_notices(subject, replies);
+    }
+
+    /// Reports to its consumer that the delivery with this ack subject, which was sent to `destination`, was refused.
+    pub(super) fn report_refusal(self: &Arc<Self>, ack_subject: &[u8], destination: &[u8]) {
+        self.send_notices(ack_subject, &[destination.to_vec()]);
+    }
+
+    fn send_notices(self: &Arc<Self>, subject: &[u8], replies: &[Vec<u8>]) {
+        let mut matches = self.matches(subject);
         matches.retain_plain(|sub: &Sub| !matches!(sub.target, Target::Service(_)));
         let Some(subject) = Field::new(subject) else {
             return;

@@ -1,12 +1,12 @@
 //! The publishing side of a logged-in client or device.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use identity::{Login, Permissions};
 use subject::MatchCache;
 use wire::{Field, client::Publish};
 
-use super::{Envelope, Principal, Reach, Refusal, Throttle, authorize, reads::Reads, with_owner};
+use super::{Envelope, Principal, Reach, Refusal, Throttle, authorize, with_owner};
 use crate::{
     deliver::{self, MaybeTrace, NoTrace},
     model::{
@@ -30,7 +30,6 @@ pub struct Sender {
     is_in_system_account: bool,
     has_direct_api: bool,
     cache: MatchCache<Sub>,
-    reads: Reads,
     pub throttle: Throttle,
 }
 
@@ -46,7 +45,6 @@ impl Sender {
             is_in_system_account: account.name() == router.system_account(),
             has_direct_api: login.has_direct_api,
             cache: router.match_cache(&account, MATCHES_CACHED),
-            reads: Reads::default(),
             throttle: Throttle::new(&account, connection.clone(), login),
             account,
             connection,
@@ -58,48 +56,6 @@ impl Sender {
         self.permissions = login.permissions.clone();
         self.has_direct_api = login.has_direct_api;
         self.throttle.set_login(login);
-    }
-
-    /// Ends the waiting pulls that the current permissions would refuse. Returns the deliver subjects of the push
-    /// consumers that the client created and may no longer create, except those that its permissions name explicitly.
-    pub fn recheck_reads(&mut self) -> Vec<Vec<u8>> {
-        let mut deliver_subjects = Vec::new();
-        let mut pulls = Pulls::new();
-        self.reads.retain(|read| {
-            let is_direct = self.has_direct_api && reserved::is_local_jetstream(read.request);
-            let mapped = self.account.mapped(read.request).filter(|_| !is_direct);
-            let request = mapped.as_deref().unwrap_or(read.request);
-            if self.permissions.can_publish(request) {
-                return true;
-            }
-            if read.is_pull() {
-                let replies = pulls.entry(request.to_vec()).or_default();
-                replies.push(read.destination.to_vec());
-            } else if self.permissions.names_subscription(read.destination) {
-                return true;
-            } else {
-                deliver_subjects.push(read.destination.to_vec());
-            }
-            false
-        });
-        end_pulls(&self.account, &pulls);
-        deliver_subjects
-    }
-
-    /// Ends all waiting pulls, because the login was withdrawn or has expired. Otherwise they would resume when the
-    /// client logs in with narrower credentials and subscribes to the same inboxes.
-    pub fn end_reads(&mut self) {
-        let mut pulls = Pulls::new();
-        self.reads.retain(|read| {
-            if read.is_pull() {
-                let mapped = self.account.mapped(read.request);
-                let request = mapped.unwrap_or_else(|| read.request.to_vec());
-                let replies = pulls.entry(request).or_default();
-                replies.push(read.destination.to_vec());
-            }
-            false
-        });
-        end_pulls(&self.account, &pulls);
     }
 
     pub fn account(&self) -> &Arc<Account> {
@@ -147,7 +103,6 @@ impl Sender {
         let (account, reply) = (&self.account, publish.reply.as_deref());
         if self.has_direct_api && reserved::is_local_jetstream(&publish.subject) {
             self.authorize(&publish.subject, reply)?;
-            self.reads.note(account, publish);
             accepted();
             deliver_direct(&self.message(publish), traced, unanswered);
             return Ok(());
@@ -164,7 +119,6 @@ impl Sender {
             payload: publish.message.get(publish.header_len..),
             ..Envelope::of_subjects(subject, reply)
         })?;
-        self.reads.note(account, publish);
         accepted();
         let message = message(account, &self.connection, publish);
         if reach == Reach::OwnConsumers {
@@ -224,15 +178,6 @@ fn message<'a>(
         chain: None,
         relayed: None,
         export: None,
-    }
-}
-
-/// The reply subjects of pulls, by the mapped subject that they were sent to.
-type Pulls = BTreeMap<Vec<u8>, Vec<Vec<u8>>>;
-
-fn end_pulls(account: &Arc<Account>, pulls: &Pulls) {
-    for (subject, replies) in pulls {
-        account.end_pulls(subject, replies);
     }
 }
 

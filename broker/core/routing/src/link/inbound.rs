@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::Arc, time::Instant};
 
 use subject::{MatchCache, Matches};
-use wire::{Field, headers, route};
+use wire::{Field, headers, route, withdrawn_pulls};
 
 use crate::{
     batch::link_traffic::{self, Direction},
@@ -102,6 +102,9 @@ impl Inbound {
             payload: Some(received.payload()),
         };
         let reach = authorize(Principal::Link(link), envelope)?;
+        if is_forged_notice(link, account, envelope.reply, received) {
+            return Err(Refusal::Filtered);
+        }
         // Ignore the prefix from an untrusted link, because a spoke could use it to divert any subject.
         let reply_prefix = fields.reply_prefix.filter(|_| link.is_trusted());
         if let Some(reply) = fields.reply.as_deref() {
@@ -168,6 +171,19 @@ impl Inbound {
         }
         Ok(())
     }
+}
+
+/// A leafnode that dialled this server may stop only the deliveries to its own side.
+#[inline]
+fn is_forged_notice(
+    link: &Link,
+    account: &Account,
+    reply: Option<&[u8]>,
+    received: &route::Message<'_>,
+) -> bool {
+    !link.is_trusted()
+        && reply == Some(withdrawn_pulls::REPLY)
+        && deliver::is_forged_notice(account, link, received.payload())
 }
 
 /// Services trust the header that names the sender of an imported request, so a spoke may name only its own account

@@ -106,8 +106,6 @@ pub struct Account {
     tag: Mutex<Option<Box<str>>>,
     /// The authorized imports.
     pub links: Mutex<Links>,
-    /// It imports a service, or once did.
-    pub(crate) has_imported_services: AtomicBool,
     pub shadows: Shadows,
     pub mappings: Mappings,
     pub message_trace: ArcSwapOption<MessageTrace>,
@@ -172,7 +170,6 @@ impl Account {
             limits: [UNLIMITED; 4].map(AtomicI64::new),
             tag: Mutex::default(),
             links: Mutex::default(),
-            has_imported_services: AtomicBool::new(false),
             shadows: Shadows::default(),
             mappings: Mappings::default(),
             message_trace: ArcSwapOption::empty(),

@@ -20,7 +20,9 @@ use identity::Login;
 use parking_lot::{Mutex, RwLock};
 use wire::{CloseReason, ConnectOptions};
 
-use super::{account::Account, delivery::OriginKind, subs::SubTable, subscription::Sub};
+use super::{
+    account::Account, delivery::OriginKind, receiver::Receiver, subs::SubTable, subscription::Sub,
+};
 use crate::{
     claimed::{Claimed, CookieLogin},
     liveness::Liveness,
@@ -64,6 +66,8 @@ pub mod traits {
     pub const DROPS_WHEN_SLOW: u16 = 128;
     /// A link whose peer pauses its publishers when it gets a [`Notice`](crate::backpressure::Notice).
     pub const NOTICES: u16 = 256;
+    /// Its permissions decide which consumers may deliver to its inboxes.
+    pub const RESTRICTED_RECEIVER: u16 = 512;
 }
 
 /// Whether a connection accepts messages.
@@ -109,6 +113,8 @@ pub struct Connection {
     traits: AtomicU16,
     pub subs: Mutex<SubTable>,
     pub replies: Mutex<Option<Box<ReplyGrants>>>,
+    /// Locked before `subs`.
+    pub(crate) receiver: Mutex<Option<Box<Receiver>>>,
     pub in_messages: AtomicU64,
     pub in_bytes: AtomicU64,
     /// How often it was stalled because one of its subscribers was about to be closed as a slow consumer.
@@ -201,6 +207,7 @@ impl Connection {
             traits: AtomicU16::new(traits::ECHO),
             subs: Mutex::default(),
             replies: Mutex::new(None),
+            receiver: Mutex::new(None),
             in_messages: AtomicU64::new(0),
             in_bytes: AtomicU64::new(0),
             stalls: AtomicU64::new(0),

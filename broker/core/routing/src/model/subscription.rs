@@ -81,6 +81,8 @@ pub struct Subscription {
     closed: AtomicBool,
     /// The server that announced it has asked its publishers to wait.
     pub(crate) is_paused: AtomicBool,
+    /// Its owner was refused a consumer's delivery. A literal subscription is then suspended: it is not in the index.
+    pub(crate) has_refused: AtomicBool,
     filter: Filter,
     /// Members behind a route's queue subscription; 1 elsewhere.
     pub weight: u32,
@@ -125,6 +127,7 @@ impl Sub {
             max: AtomicU64::new(0),
             closed: AtomicBool::new(false),
             is_paused: AtomicBool::new(false),
+            has_refused: AtomicBool::new(false),
             filter: Filter {
                 is_set: AtomicBool::new(new.deny.is_some()),
                 permissions: Mutex::new(new.deny),

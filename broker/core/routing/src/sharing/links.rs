@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
-    sync::{Arc, atomic::Ordering},
+    sync::Arc,
     time::Instant,
 };
 
@@ -210,9 +210,6 @@ impl Router {
             latency: export.latency.clone().map(Arc::new),
             allow_trace: export.allow_trace,
         };
-        importer
-            .has_imported_services
-            .store(true, Ordering::Relaxed);
         // No gossip: every server has the imports, and applies them where a request is published.
         let sub = Sub::internal(Target::Service(Arc::new(link)), &local, false);
         batch::run(|| importer.insert(&sub));

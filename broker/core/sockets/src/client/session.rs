@@ -158,11 +158,6 @@ impl Protocol for Session {
 
     fn end(&mut self) {
         self.connection.close(CloseReason::ClientClosed);
-        if self.connection.close_reason() == CloseReason::AuthenticationExpired
-            && let Some(sender) = &mut self.sender
-        {
-            sender.end_reads();
-        }
         let closed_record = ClosedRecord::of(&self.connection);
         self.leave_account();
         self.clients

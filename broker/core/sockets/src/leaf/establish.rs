@@ -122,6 +122,8 @@ impl LeafSession {
             rules,
         };
         grant_responses(&self.connection, &login);
+        self.connection
+            .set_receiver_permissions(&account, &login.permissions);
         set_expiry(&self.connection, &login);
         {
             let mut facts = self.connection.facts.lock();

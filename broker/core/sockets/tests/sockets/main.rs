@@ -18,6 +18,7 @@ mod login;
 mod pool;
 mod proxied;
 mod queues;
+mod receivers;
 mod routes;
 mod sharing;
 mod slow;

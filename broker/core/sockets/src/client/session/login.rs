@@ -141,6 +141,8 @@ impl Session {
         self.apply_limits(login);
         if let Some(sender) = &mut self.sender {
             sender.set_login(login);
+            self.connection
+                .set_receiver_permissions(sender.account(), &login.permissions);
         }
         grant_responses(&self.connection, login);
         set_expiry(&self.connection, login);
@@ -157,22 +159,15 @@ impl Session {
         self.max_subscriptions = max_subscriptions(login, server_limit);
     }
 
-    /// Checks the credentials again, and ends the pulls and subscriptions that are no longer allowed. A client whose user
+    /// Checks the credentials again, and ends the subscriptions that are no longer allowed. A client whose user
     /// was removed or moved to another account is closed without an error; its reconnect then gets the right outcome.
     pub(super) async fn try_reauthenticate(&mut self) -> Result<(), ReauthFailure> {
         let Some(account) = self.account().cloned() else {
             return Ok(());
         };
-        let outcome = login::reauthenticate(&self.clients.shared, &self.connection, &account).await;
-        if outcome.is_err()
-            && let Some(sender) = &mut self.sender
-        {
-            sender.end_reads();
-        }
-        let login = outcome?;
+        let login = login::reauthenticate(&self.clients.shared, &self.connection, &account).await?;
+        self.revoke_subscriptions(&account, &login.permissions);
         self.apply_login(&login);
-        let withdrawn = self.sender.as_mut().map(Sender::recheck_reads);
-        self.revoke_subscriptions(&account, &login.permissions, &withdrawn.unwrap_or_default());
         // The server cannot choose which subscriptions to keep.
         let count = self.connection.subs.lock().len();
         match count > self.subscriptions_allowed(&account) && count > self.reserved_subscriptions()
@@ -199,24 +194,14 @@ impl Session {
         }
     }
 
-    /// Removes the subscriptions that the permissions deny, and those to the `withdrawn` deliver subjects.
-    fn revoke_subscriptions(
-        &self,
-        account: &Account,
-        permissions: &Permissions,
-        withdrawn: &[Vec<u8>],
-    ) {
+    /// Removes the subscriptions that the permissions deny.
+    fn revoke_subscriptions(&self, account: &Account, permissions: &Permissions) {
         for sub in self.connection.subs.lock().iter() {
             sub.set_deny(permissions.delivery_filter(sub.subject(), sub.queue()));
         }
         let denied: Vec<_> = {
             let subs = self.connection.subs.lock();
-            let denied = |sub: &&Sub| {
-                !permissions.can_subscribe(sub.subject(), sub.queue())
-                    || withdrawn
-                        .iter()
-                        .any(|subject| subject.as_slice() == sub.subject())
-            };
+            let denied = |sub: &&Sub| !permissions.can_subscribe(sub.subject(), sub.queue());
             subs.iter().filter(denied).cloned().collect()
         };
         for sub in denied {

@@ -1,0 +1,245 @@
+//! Decides whether permissions allow any use of a consumer: to pull from it, bind to it, create it or acknowledge it.
+
+use identity::Permissions;
+
+use crate::{
+    link_filter::Filter,
+    model::{account::Account, imports::Binding, subscription::Target},
+    reserved,
+};
+
+const LOCAL_API: &[u8] = b"$JS.API";
+const ANY_DOMAIN_API: &[u8] = b"$JS.*.API";
+/// The dots in an ack subject without a domain and an account hash, and the fewest in one that has them.
+const SHORT_ACK_DOTS: usize = 8;
+const LONG_ACK_DOTS: usize = 10;
+
+/// The consumer that sent a delivery.
+pub(super) struct Consumer<'a> {
+    ack_subject: &'a [u8],
+    /// The part of the ack subject that is the same for all of its deliveries.
+    pub ack_prefix: &'a [u8],
+    stream: &'a [u8],
+    name: &'a [u8],
+    /// It is behind a leafnode, so its domain and the imports on the way are unknown.
+    pub is_foreign: bool,
+}
+
+impl<'a> Consumer<'a> {
+    /// `None` unless `reply` is an ack subject.
+    pub fn of(reply: &'a [u8], is_foreign: bool) -> Option<Consumer<'a>> {
+        if !reply.starts_with(reserved::ACK) {
+            return None;
+        }
+        let mut dots = memchr::memchr_iter(b'.', reply);
+        let before_stream = match memchr::memchr_iter(b'.', reply).count() {
+            SHORT_ACK_DOTS => dots.nth(1)?,
+            LONG_ACK_DOTS.. => dots.nth(3)?,
+            _ => return None,
+        };
+        let before_name = dots.next()?;
+        let after_name = dots.next()?;
+        Some(Consumer {
+            ack_subject: reply,
+            ack_prefix: &reply[..after_name],
+            stream: &reply[before_stream + 1..before_name],
+            name: &reply[before_name + 1..after_name],
+            is_foreign,
+        })
+    }
+
+    /// `link` is the filter of a receiver that is a leafnode.
+    pub fn is_usable(
+        &self,
+        permissions: &Permissions,
+        account: &Account,
+        link: Option<&Filter>,
+    ) -> bool {
+        let mut requests = self.imported_requests(account);
+        for prefix in self.api_prefixes(permissions, link) {
+            requests.extend(self.requests(prefix));
+        }
+        let is_permitted = |request: &Vec<u8>| {
+            link.is_none_or(|filter| !filter.is_blocked(request))
+                && can_publish_within(permissions, request)
+        };
+        self.has_ack_grant(permissions) || requests.iter().any(is_permitted)
+    }
+
+    /// Only an entry for acks counts. Otherwise denying the API would stop no delivery.
+    fn has_ack_grant(&self, permissions: &Permissions) -> bool {
+        let is_grant = |entry: &[u8]| {
+            entry.starts_with(reserved::ACK) && subject::matches(entry, self.ack_subject)
+        };
+        allowed(permissions).any(is_grant) && permissions.can_publish(self.ack_subject)
+    }
+
+    /// The filters of the requests that use this consumer.
+    fn requests(&self, api_prefix: &[u8]) -> [Vec<u8>; 6] {
+        let request = |call: &str, names: &[&[u8]]| {
+            let start = [api_prefix, b"CONSUMER".as_slice(), call.as_bytes()];
+            [start.as_slice(), names].concat().join(&b'.')
+        };
+        let names = [self.stream, self.name];
+        [
+            request("MSG.NEXT", &names),
+            request("INFO", &names),
+            request("CREATE", &[self.stream]),
+            request("CREATE", &names),
+            request("CREATE", &[self.stream, self.name, b">".as_slice()]),
+            request("DURABLE.CREATE", &names),
+        ]
+    }
+
+    /// The prefixes under which the receiver may know the consumer's API, other than through this account's imports.
+    fn api_prefixes<'b>(
+        &self,
+        permissions: &'b Permissions,
+        link: Option<&'b Filter>,
+    ) -> Vec<&'b [u8]> {
+        let mut prefixes = vec![LOCAL_API];
+        if self.is_foreign {
+            prefixes.push(ANY_DOMAIN_API);
+        }
+        // A leafnode's permissions apply before this server's domain is mapped away.
+        let own_domain = link.into_iter().flat_map(|filter| &filter.inbound_only);
+        prefixes.extend(own_domain.filter_map(|entry| api_prefix(entry.as_bytes())));
+        let may_lead_there = |entry: &&[u8]| self.is_foreign || entry.starts_with(b"$JS.");
+        let entries = allowed(permissions).filter(may_lead_there);
+        prefixes.extend(entries.filter_map(api_prefix));
+        prefixes.sort_unstable();
+        prefixes.dedup();
+        prefixes
+    }
+
+    /// The filters of the requests, as the account's service imports name them.
+    fn imported_requests(&self, account: &Account) -> Vec<Vec<u8>> {
+        let requests = [self.requests(LOCAL_API), self.requests(ANY_DOMAIN_API)].concat();
+        let mut imported = Vec::new();
+        let links = account.links.lock();
+        for active in links.by_exporter.values().flatten() {
+            if let Binding::Service(sub) = &active.binding
+                && let Target::Service(service) = &sub.target
+            {
+                imported.extend(requests.iter().filter_map(|request| {
+                    let common = subject::intersection(request, active.import.subject.as_bytes())?;
+                    match &service.renaming {
+                        None => Some(common),
+                        Some(renaming) => renaming.rename(&common),
+                    }
+                }));
+            }
+        }
+        imported
+    }
+}
+
+/// The entries of the allow list for publishing.
+fn allowed(permissions: &Permissions) -> impl Iterator<Item = &[u8]> {
+    let rules = permissions.rules();
+    let allow = rules.and_then(|rules| rules.publish.allow.as_ref());
+    allow.into_iter().flatten().map(String::as_bytes)
+}
+
+/// The API prefix of an entry such as `$JS.hub.API.>` or `shop.CONSUMER.INFO.>`.
+fn api_prefix(entry: &[u8]) -> Option<&[u8]> {
+    match memchr::memmem::find(entry, b".CONSUMER.") {
+        Some(end) => Some(&entry[..end]),
+        None => entry
+            .strip_suffix(b".>")
+            .filter(|prefix| prefix.ends_with(b".API")),
+    }
+}
+
+/// Whether the permissions allow publishing to some subject that a filter matches.
+fn can_publish_within(permissions: &Permissions, filter: &[u8]) -> bool {
+    let allows_example = |filter: &[u8]| {
+        let tokens = subject::tokens(filter).map(|token| match subject::is_literal(token) {
+            true => token,
+            false => b"_".as_slice(),
+        });
+        let example: Vec<&[u8]> = tokens.collect();
+        permissions.can_publish(&example.join(&b'.'))
+    };
+    allows_example(filter)
+        || allowed(permissions)
+            .filter_map(|entry| subject::intersection(entry, filter))
+            .any(|common| allows_example(&common))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use identity::{PermissionRules, SubjectRules};
+
+    use super::*;
+
+    const ACKS: [&str; 2] = ["$JS.ACK.S.C.1.2.3.4.5", "$JS.ACK.hub.hash.S.C.1.2.3.4.5"];
+
+    /// An empty `allow` stands for no allow list.
+    fn is_usable(allow: &str, deny: &str, is_foreign: bool, link: Option<&Filter>) -> bool {
+        let list = |text: &str| -> Vec<String> {
+            text.split_ascii_whitespace().map(str::to_owned).collect()
+        };
+        let permissions = Permissions::new(PermissionRules {
+            publish: SubjectRules {
+                allow: (!allow.is_empty()).then(|| list(allow)),
+                deny: list(deny),
+            },
+            ..PermissionRules::default()
+        });
+        let account = Account::new("A", Arc::default(), &Default::default(), &Arc::default());
+        let consumer = Consumer::of(ACKS[0].as_bytes(), is_foreign).unwrap();
+        consumer.is_usable(&permissions, &account, link)
+    }
+
+    #[test]
+    fn both_forms_of_an_ack_subject_name_the_consumer() {
+        for ack in ACKS {
+            let consumer = Consumer::of(ack.as_bytes(), false).unwrap();
+            assert_eq!([consumer.stream, consumer.name], [b"S", b"C"]);
+            assert!(consumer.ack_prefix.ends_with(b".S.C"));
+        }
+        assert!(Consumer::of(b"$JS.ACK.S.C", false).is_none());
+        assert!(Consumer::of(b"_INBOX.a.S.C.1.2.3.4.5", false).is_none());
+    }
+
+    #[test]
+    fn each_use_of_a_consumer_counts_for_that_consumer_only() {
+        for entry in [
+            "$JS.API.CONSUMER.MSG.NEXT.S.C",
+            "$JS.API.CONSUMER.INFO.S.C",
+            "$JS.API.CONSUMER.CREATE.S",
+            "$JS.API.CONSUMER.CREATE.S.*.$KV.settings.flags",
+            "$JS.API.CONSUMER.DURABLE.CREATE.S.C",
+            "$JS.hub.API.CONSUMER.*.S.>",
+            "$JS.ACK.S.C.>",
+        ] {
+            assert!(is_usable(entry, "", false, None), "{entry}");
+            assert!(!is_usable(entry, "$JS.>", false, None), "{entry}");
+            let other = entry.replace(".S", ".T");
+            assert!(!is_usable(&other, "", false, None), "{other}");
+        }
+    }
+
+    #[test]
+    fn denying_the_api_leaves_only_consumers_behind_leafnodes() {
+        for allow in ["", ">", "$JS.>", "shop.API.>"] {
+            assert!(!is_usable(allow, "$JS.API.>", false, None), "{allow}");
+            assert!(is_usable(allow, "$JS.API.>", true, None), "{allow}");
+        }
+        assert!(!is_usable("orders.>", "", true, None));
+    }
+
+    #[test]
+    fn a_leafnode_needs_the_domain_of_its_hub() {
+        let filter = Filter {
+            blocked: vec!["$JS.API.>"],
+            inbound_only: vec!["$JS.hub.API.>".to_owned()],
+            ..Filter::default()
+        };
+        assert!(is_usable("", "$JS.API.>", false, Some(&filter)));
+        assert!(!is_usable("", "$JS.hub.API.>", false, Some(&filter)));
+    }
+}
