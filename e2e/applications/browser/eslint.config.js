@@ -9,5 +9,5 @@ export default [
     languageOptions: { globals: globals.browser },
     rules: { eqeqeq: "error", "no-eval": "error", "no-var": "error", "prefer-const": "error" },
   },
-  { files: ["e2e/applications/browser/**", "e2e/applications/oidc/**", "e2e/applications/ordering/**", "examples/clients/**"], languageOptions: { globals: globals.node } },
+  { files: ["e2e/applications/browser/**", "e2e/applications/clients/**", "e2e/applications/oidc/**", "e2e/applications/ordering/**", "examples/clients/**"], languageOptions: { globals: globals.node } },
 ];
