@@ -4,7 +4,7 @@ use identity::Permissions;
 
 use crate::{
     link_filter::Filter,
-    model::{account::Account, imports::Binding, subscription::Target},
+    model::{account::Account, imports::Binding, receiver::Access, subscription::Target},
     reserved,
 };
 
@@ -48,22 +48,35 @@ impl<'a> Consumer<'a> {
         })
     }
 
-    /// `link` is the filter of a receiver that is a leafnode.
-    pub fn is_usable(
+    /// `None` if the permissions allow no use of this consumer. `link` is the filter of a receiver that is a leafnode.
+    pub fn access(
         &self,
         permissions: &Permissions,
         account: &Account,
         link: Option<&Filter>,
-    ) -> bool {
-        let mut requests = self.imported_requests(account);
+    ) -> Option<Access> {
+        let mut requests = self.imported_requests(permissions, account);
         for prefix in self.api_prefixes(permissions, link) {
-            requests.extend(self.requests(prefix));
+            requests.extend(self.requests(permissions, prefix));
         }
         let is_permitted = |request: &Vec<u8>| {
             link.is_none_or(|filter| !filter.is_blocked(request))
                 && can_publish_within(permissions, request)
         };
-        self.has_ack_grant(permissions) || requests.iter().any(is_permitted)
+        requests.retain(is_permitted);
+        let is_filtered = !self.is_foreign && requests == [self.creation(LOCAL_API, b">")];
+        if self.has_ack_grant(permissions) {
+            Some(Access::All)
+        } else if is_filtered {
+            Some(Access::Filtered)
+        } else {
+            (!requests.is_empty()).then_some(Access::All)
+        }
+    }
+
+    /// Whether [`Access::Filtered`] covers a stored subject.
+    pub fn may_filter(&self, permissions: &Permissions, stored: &[u8]) -> bool {
+        permissions.can_publish(&self.creation(LOCAL_API, stored))
     }
 
     /// Only an entry for acks counts. Otherwise denying the API would stop no delivery.
@@ -75,20 +88,30 @@ impl<'a> Consumer<'a> {
     }
 
     /// The filters of the requests that use this consumer.
-    fn requests(&self, api_prefix: &[u8]) -> [Vec<u8>; 6] {
+    fn requests(&self, permissions: &Permissions, api_prefix: &[u8]) -> Vec<Vec<u8>> {
         let request = |call: &str, names: &[&[u8]]| {
             let start = [api_prefix, b"CONSUMER".as_slice(), call.as_bytes()];
             [start.as_slice(), names].concat().join(&b'.')
         };
         let names = [self.stream, self.name];
-        [
+        let mut requests = vec![
             request("MSG.NEXT", &names),
-            request("INFO", &names),
             request("CREATE", &[self.stream]),
             request("CREATE", &names),
-            request("CREATE", &[self.stream, self.name, b">".as_slice()]),
             request("DURABLE.CREATE", &names),
-        ]
+            self.creation(api_prefix, b">"),
+        ];
+        // A client binds to a push consumer by requesting its info. One that may not acknowledge only monitors it.
+        if permissions.can_publish(self.ack_subject) {
+            requests.push(request("INFO", &names));
+        }
+        requests
+    }
+
+    /// The request that creates this consumer with a filter.
+    fn creation(&self, api_prefix: &[u8], filter: &[u8]) -> Vec<u8> {
+        let call = b"CONSUMER.CREATE".as_slice();
+        [api_prefix, call, self.stream, self.name, filter].join(&b'.')
     }
 
     /// The prefixes under which the receiver may know the consumer's API, other than through this account's imports.
@@ -113,8 +136,9 @@ impl<'a> Consumer<'a> {
     }
 
     /// The filters of the requests, as the account's service imports name them.
-    fn imported_requests(&self, account: &Account) -> Vec<Vec<u8>> {
-        let requests = [self.requests(LOCAL_API), self.requests(ANY_DOMAIN_API)].concat();
+    fn imported_requests(&self, permissions: &Permissions, account: &Account) -> Vec<Vec<u8>> {
+        let prefixes = [LOCAL_API, ANY_DOMAIN_API];
+        let requests = prefixes.map(|it| self.requests(permissions, it)).concat();
         let mut imported = Vec::new();
         let links = account.links.lock();
         for active in links.by_exporter.values().flatten() {
@@ -191,7 +215,7 @@ mod tests {
         });
         let account = Account::new("A", Arc::default(), &Default::default(), &Arc::default());
         let consumer = Consumer::of(ACKS[0].as_bytes(), is_foreign).unwrap();
-        consumer.is_usable(&permissions, &account, link)
+        consumer.access(&permissions, &account, link).is_some()
     }
 
     #[test]
@@ -209,7 +233,7 @@ mod tests {
     fn each_use_of_a_consumer_counts_for_that_consumer_only() {
         for entry in [
             "$JS.API.CONSUMER.MSG.NEXT.S.C",
-            "$JS.API.CONSUMER.INFO.S.C",
+            "$JS.API.CONSUMER.INFO.S.C $JS.*.*.*.*.*.*.*.*",
             "$JS.API.CONSUMER.CREATE.S",
             "$JS.API.CONSUMER.CREATE.S.*.$KV.settings.flags",
             "$JS.API.CONSUMER.DURABLE.CREATE.S.C",
@@ -221,6 +245,11 @@ mod tests {
             let other = entry.replace(".S", ".T");
             assert!(!is_usable(&other, "", false, None), "{other}");
         }
+    }
+
+    #[test]
+    fn monitoring_a_consumer_is_no_use_of_it() {
+        assert!(!is_usable("$JS.API.CONSUMER.INFO.>", "", false, None));
     }
 
     #[test]

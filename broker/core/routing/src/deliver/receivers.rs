@@ -17,7 +17,7 @@ use crate::{
         delivery::OriginKind,
         link::Link,
         message::Message,
-        receiver::Receiver,
+        receiver::{Access, Receiver},
         subscription::{Sub, Target},
     },
     protocol_log,
@@ -76,14 +76,25 @@ fn refuses_in_inbox(message: &Message<'_>, sub: &Sub, target: &Arc<Connection>) 
     let Some(receiver) = guard.as_deref_mut() else {
         return false;
     };
-    if receiver.is_allowed(consumer.ack_prefix, is_foreign)
-        || is_exempt(message, sub, &receiver.permissions)
-    {
+    let mut access = receiver.access(consumer.ack_prefix, is_foreign);
+    if access == Some(Access::All) || is_exempt(message, sub, &receiver.permissions) {
         return false;
     }
-    let filter = sub.remote().map(|(remote, _)| &remote.link.filter);
-    if consumer.is_usable(&receiver.permissions, message.account, filter) {
-        receiver.allow(consumer.ack_prefix, is_foreign);
+    if access.is_none() {
+        let filter = sub.remote().map(|(remote, _)| &remote.link.filter);
+        access = consumer.access(&receiver.permissions, message.account, filter);
+        if let Some(access) = access {
+            receiver.allow(consumer.ack_prefix, is_foreign, access);
+        }
+    }
+    let is_allowed = access.is_some_and(|access| match access {
+        Access::All => true,
+        Access::Filtered => {
+            let stored = message.shown.unwrap_or(message.subject);
+            consumer.may_filter(&receiver.permissions, &stored)
+        }
+    });
+    if is_allowed {
         return false;
     }
     // Under the lock, so that new permissions cannot miss the subscription.

@@ -10,14 +10,18 @@ use crate::support::{Client, Server, Users, options};
 const OWN_ACK: &str = "$JS.ACK.S.own.1.1.1.0.0";
 const OTHER_ACK: &str = "$JS.ACK.S.other.1.1.1.0.0";
 
-/// A server whose user `worker` may use only the consumer `own`, and whose user `admin` is unrestricted.
+/// A server whose user `worker` may use only the consumer `own` and the keys `own.*`, and whose user `admin` is unrestricted.
 async fn server() -> Server {
     let allow = |subjects: &[&str]| SubjectRules {
         allow: Some(subjects.iter().map(|it| (*it).to_owned()).collect()),
         deny: Vec::new(),
     };
     let worker = PermissionRules {
-        publish: allow(&["$JS.API.CONSUMER.MSG.NEXT.S.own", "$JS.ACK.S.own.>"]),
+        publish: allow(&[
+            "$JS.API.CONSUMER.MSG.NEXT.S.own",
+            "$JS.ACK.S.own.>",
+            "$JS.API.CONSUMER.CREATE.KV_b.*.$KV.b.own.*",
+        ]),
         subscribe: allow(&["_INBOX.>", "_INBOX.named", "deliver.>"]),
         ..PermissionRules::default()
     };
@@ -70,6 +74,23 @@ async fn a_refused_delivery_suspends_a_literal_subscription_and_is_reported() {
     worker.expect(expected).await;
     expect_notice(&mut leader, "_INBOX.a").await;
     assert!(!server.has_interest("_INBOX.a"));
+}
+
+#[tokio::test]
+async fn a_watcher_delivers_only_the_keys_that_its_receiver_may_still_watch() {
+    let server = server().await;
+    let _worker = subscriber(&server, "worker", "_INBOX.a").await;
+    let router = &server.hub.router;
+    for (key, is_delivered) in [("$KV.b.own.a", true), ("$KV.b.other", false)] {
+        let publish = Publish {
+            subject: b"_INBOX.a",
+            shown: key.as_bytes(),
+            reply: b"$JS.ACK.KV_b.watcher.1.1.1.0.0",
+            ..Publish::default()
+        };
+        let account = router.account("$G");
+        assert_eq!(router.publish(&account, &publish), is_delivered, "{key}");
+    }
 }
 
 #[tokio::test]
