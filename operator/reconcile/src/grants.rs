@@ -150,7 +150,8 @@ fn of_bucket(grant: &BucketGrant) -> Vec<String> {
             format!("$JS.FC.{stream}.*.*"),
         ]);
     }
-    // The remaining requests name their keys in the payload, which permissions do not see.
+    // The remaining requests name their keys in the payload. A server that ignores `confined` would allow every key, so they
+    // are listed only for the whole bucket. A broker admits them for fewer keys because of the entries above.
     let has_all = |patterns: &[String]| patterns.iter().any(|keys| keys == ">");
     if has_all(&grant.read) || has_all(&grant.write) {
         allowed.extend([

@@ -223,6 +223,12 @@ impl Permissions {
             && !compiled.publish_deny.has_interest(subject)
     }
 
+    /// Whether a deny entry for publishing matches this subject, whatever is allowed.
+    pub fn denies_publishing(&self, subject: &[u8]) -> bool {
+        let compiled = self.compiled.as_deref();
+        compiled.is_some_and(|compiled| compiled.publish_deny.has_interest(subject))
+    }
+
     /// See [`PermissionRules::is_confined`].
     #[inline]
     pub fn is_confined(&self) -> bool {

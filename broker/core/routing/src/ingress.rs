@@ -135,7 +135,10 @@ fn authorize_subjects(principal: Principal<'_>, envelope: Envelope<'_>) -> Resul
         } => {
             let is_open = !reserved::is_closed_to_clients(subject)
                 || is_in_system_account && subject.starts_with(reserved::CONSENSUS);
-            is_open && (permissions.can_publish(subject) || connection.may_reply(subject))
+            is_open
+                && (permissions.can_publish(subject)
+                    || connection.may_reply(subject)
+                    || confinement::has_allowed_equivalent(permissions, envelope))
         }
     };
     match envelope.reply {

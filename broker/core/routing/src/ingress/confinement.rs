@@ -4,6 +4,8 @@
 //! others, on which a server or a responder would then act with its own rights. Each is checked here against the same
 //! permissions, and read with the parser of the code that acts on it.
 
+mod equivalents;
+
 use identity::{Permissions, inboxes};
 use jetstream::{
     api::{ApiRequest, Verb, consumer::CreateRequest, stream::InfoRequest},
@@ -12,6 +14,7 @@ use jetstream::{
 };
 use wire::headers;
 
+pub(super) use self::equivalents::has_allowed_equivalent;
 use super::{Envelope, Refusal};
 use crate::{
     model::{connection::Connection, trace},
@@ -20,8 +23,6 @@ use crate::{
 
 /// How long a watcher may outlive its subscriber: one hour. Client libraries use at most five minutes by default.
 const INACTIVE_THRESHOLD_NS_MAX: i64 = 3600 * 1_000_000_000;
-/// Stands for the consumer's name in a request that has none.
-const ANY_CONSUMER: &str = "_";
 
 /// What an authorized message may act on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +56,7 @@ pub enum Breach {
     Setting(&'static str),
 }
 
-/// Checks a message whose subject the permissions allow.
+/// Checks a message whose subject, or whose equivalent, the permissions allow.
 #[inline(never)]
 pub(super) fn check(permissions: &Permissions, envelope: Envelope<'_>) -> Result<Reach, Refusal> {
     check_parts(permissions, envelope).map_err(|breach| {
@@ -239,21 +240,11 @@ fn check_filters(
     request: &ApiRequest<'_>,
     filters: &[&str],
 ) -> Result<(), Breach> {
-    let stream = request.stream;
-    let consumer = match request.consumer {
-        "" => ANY_CONSUMER,
-        name => name,
-    };
-    let prefix = match request.domain {
-        Some(domain) => format!("$JS.{domain}.API.CONSUMER.CREATE.{stream}.{consumer}"),
-        None => format!("$JS.API.CONSUMER.CREATE.{stream}.{consumer}"),
-    };
-    let may_read =
-        |filter: &str| permissions.can_publish_all(format!("{prefix}.{filter}").as_bytes());
-    let bucket = stream.strip_prefix("KV_");
-    let is_allowed = may_read(">")
-        || bucket.is_some_and(|bucket| may_read(&format!("$KV.{bucket}.>")))
-        || !filters.is_empty() && filters.iter().copied().all(may_read);
+    let may_watch = |filter: &str| equivalents::may_watch(permissions, request, filter);
+    let bucket = request.stream.strip_prefix("KV_");
+    let is_allowed = may_watch(">")
+        || bucket.is_some_and(|bucket| may_watch(&format!("$KV.{bucket}.>")))
+        || equivalents::may_watch_all(permissions, request, filters);
     is_allowed.then_some(()).ok_or(Breach::Filter)
 }
 

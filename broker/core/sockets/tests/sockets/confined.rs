@@ -9,6 +9,8 @@ use crate::leaf::bound_leaf;
 use crate::login::{Changing, Shared};
 use crate::support::{Client, Server, Users, options};
 
+const CREATE: &str = "$JS.API.CONSUMER.CREATE.KV_b";
+const GET: &str = "$JS.API.STREAM.MSG.GET.KV_b";
 const DELETE: &str = "$JS.API.CONSUMER.DELETE.KV_b.w";
 const ROLLUP: &str = "NATS/1.0\r\nNats-Rollup: all\r\n\r\n";
 
@@ -18,7 +20,12 @@ fn rules(is_confined: bool) -> PermissionRules {
         deny: Vec::new(),
     };
     PermissionRules {
-        publish: allow(&["own.*", "$JS.API.CONSUMER.DELETE.KV_b.*"]),
+        publish: allow(&[
+            "own.*",
+            "$JS.API.CONSUMER.CREATE.KV_b.*.$KV.b.own.*",
+            "$JS.API.CONSUMER.DELETE.KV_b.*",
+            "$JS.API.DIRECT.GET.KV_b.$KV.b.own.*",
+        ]),
         subscribe: allow(&["_INBOX.>"]),
         is_confined,
         ..PermissionRules::default()
@@ -44,6 +51,21 @@ async fn connect(server: &Server, user: &str) -> Client<TcpStream> {
 /// An operation with headers and no payload.
 fn with_headers(line: &str, block: &str) -> String {
     format!("{line} {0} {0}\r\n{block}\r\n", block.len())
+}
+
+/// An operation with a payload and no headers.
+fn with_payload(line: &str, payload: &str) -> String {
+    format!("{line} {}\r\n{payload}\r\n", payload.len())
+}
+
+fn get_of(key: &str) -> String {
+    format!(r#"{{"last_by_subj":"$KV.b.{key}"}}"#)
+}
+
+/// A watcher that delivers to `_INBOX.w`.
+fn watcher_of(keys: &str) -> String {
+    let delivery = r#""deliver_subject":"_INBOX.w","ack_policy":"none""#;
+    format!(r#"{{"config":{{{delivery},"filter_subject":"$KV.b.{keys}"}}}}"#)
 }
 
 fn owned_by(user: &str) -> String {
@@ -81,6 +103,34 @@ async fn a_client_reaches_nothing_indirectly() {
         client.send(request).await;
         observer.expect(&marked).await;
     }
+}
+
+#[tokio::test]
+async fn a_request_may_name_the_users_keys_in_its_payload() {
+    let server = server().await;
+    let mut observer = connect(&server, "root").await;
+    observer.send("SUB > 1\r\n").await;
+    observer.sync().await;
+    let mut client = connect(&server, "web").await;
+    for (subject, payload) in [(GET, get_of("other")), (CREATE, watcher_of(">"))] {
+        let request = with_payload(&format!("PUB {subject} _INBOX.a"), &payload);
+        client.send(request).await;
+        client.expect(violation(&format!("to {subject:?}"))).await;
+    }
+
+    let get = get_of("own.a");
+    let request = with_payload(&format!("PUB {GET} _INBOX.a"), &get);
+    client.send(request).await;
+    let received = with_payload(&format!("MSG {GET} 1 _INBOX.a"), &get);
+    observer.expect(received).await;
+
+    let watcher = watcher_of("own.*");
+    let request = with_payload(&format!("PUB {CREATE} _INBOX.a"), &watcher);
+    client.send(request).await;
+    let block = owned_by("web");
+    let sizes = format!("{} {}", block.len(), block.len() + watcher.len());
+    let received = format!("HMSG {CREATE} 1 _INBOX.a {sizes}\r\n{block}{watcher}\r\n");
+    observer.expect(received).await;
 }
 
 #[tokio::test]

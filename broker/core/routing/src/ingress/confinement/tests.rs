@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use super::*;
 
 const CREATE: &str = "$JS.API.CONSUMER.CREATE.KV_b";
+const GETS: [&str; 2] = ["$JS.API.DIRECT.GET.KV_b", "$JS.API.STREAM.MSG.GET.KV_b"];
 
 /// A user who reads these keys of the bucket `b`, writes `own.*`, and works on the consumer `granted`.
 fn user(read: &str, deny: &[&str]) -> Permissions {
@@ -36,6 +37,22 @@ fn user(read: &str, deny: &[&str]) -> Permissions {
         ..PermissionRules::default()
     };
     Permissions::new(rules.with_private_inboxes())
+}
+
+/// The same user as grants derive it: no allow entry has a request that names its keys in the payload.
+fn key_reader(read: &str, deny: &[&str]) -> Permissions {
+    let mut rules = user(read, deny).rules().unwrap().clone();
+    let unfiltered = [CREATE.to_owned(), format!("{CREATE}.*")];
+    let allow = rules.publish.allow.as_mut().unwrap();
+    allow.retain(|entry| !unfiltered.contains(entry));
+    Permissions::new(rules)
+}
+
+fn is_admitted(permissions: &Permissions, subject: &str, payload: &str) -> bool {
+    let envelope = envelope(subject, payload);
+    let is_allowed =
+        permissions.can_publish(envelope.subject) || has_allowed_equivalent(permissions, envelope);
+    is_allowed && check_parts(permissions, envelope).is_ok()
 }
 
 fn envelope<'a>(subject: &'a str, payload: &'a str) -> Envelope<'a> {
@@ -193,14 +210,17 @@ fn stays_within(requested: &str, granted: &str) -> bool {
 #[test]
 fn every_way_to_read_admits_exactly_the_granted_keys() {
     for granted in patterns() {
-        let permissions = user(&granted, &[]);
+        let users = [user(&granted, &[]), key_reader(&granted, &[])];
         for requested in patterns() {
             let filter = format!("$KV.b.{requested}");
             let single = watcher(json!({"filter_subject": filter}));
             let filters = [format!("$KV.b.{granted}"), filter.clone()];
             let several = watcher(json!({"filter_subject": "", "filter_subjects": filters}));
             let listing = json!({"subjects_filter": filter}).to_string();
+            let get = json!({"last_by_subj": filter}).to_string();
             for (subject, payload) in [
+                (GETS[0].to_owned(), get.as_str()),
+                (GETS[1].to_owned(), get.as_str()),
                 (format!("{CREATE}.w.{filter}"), single.as_str()),
                 (format!("{CREATE}.w"), single.as_str()),
                 (format!("{CREATE}.w"), several.as_str()),
@@ -209,11 +229,84 @@ fn every_way_to_read_admits_exactly_the_granted_keys() {
                 ("$JS.API.STREAM.INFO.KV_b".to_owned(), listing.as_str()),
                 (format!("$JS.API.DIRECT.GET.KV_b.{filter}"), ""),
             ] {
-                let is_admitted = permissions.can_publish(subject.as_bytes())
-                    && check_parts(&permissions, envelope(&subject, payload)).is_ok();
                 let expected = stays_within(&requested, &granted);
-                assert_eq!(is_admitted, expected, "{granted}: {subject} {payload}");
+                for permissions in &users {
+                    let outcome = is_admitted(permissions, &subject, payload);
+                    assert_eq!(outcome, expected, "{granted}: {subject} {payload}");
+                }
             }
+        }
+    }
+}
+
+#[test]
+fn a_get_has_an_equivalent_only_for_the_last_value_of_a_key() {
+    let permissions = key_reader("own.*", &[]);
+    let own = r#""last_by_subj": "$KV.b.own.a""#;
+    for subject in GETS {
+        let admits = |fields: &str| is_admitted(&permissions, subject, &format!("{{{fields}}}"));
+        assert!(admits(&format!(r#"{own}, "no_hdr": true, "seq": 0"#)));
+        assert!(!admits(""));
+        for field in [
+            r#""seq": 1"#,
+            r#""SEQ": 1"#,
+            r#""next_by_subj": "$KV.b.own.a""#,
+            r#""multi_last": ["$KV.b.own.a"]"#,
+            r#""batch": 2"#,
+            r#""max_bytes": 1"#,
+            r#""start_time": "2020-01-01T00:00:00Z""#,
+            r#""up_to_seq": 1"#,
+            r#""up_to_time": "2020-01-01T00:00:00Z""#,
+            r#""last_by_subj": "$KV.b.other""#,
+            r#""last_by_subj": """#,
+            r#""a_later_field": 1"#,
+        ] {
+            assert!(!admits(field), "{subject} {field}");
+            assert!(!admits(&format!("{own}, {field}")), "{subject} {field}");
+        }
+    }
+}
+
+#[test]
+fn a_watch_has_an_equivalent_only_if_each_filter_has_one() {
+    let permissions = key_reader("own.*", &[]);
+    for changes in [
+        json!({"filter_subject": ""}),
+        json!({"filter_subject": "", "filter_subjects": [""]}),
+        json!({"filter_subjects": ["$KV.b.other"]}),
+        json!({"name": "hidden"}),
+        json!({"deliver_subject": "read.a"}),
+    ] {
+        let body = watcher(changes);
+        assert!(!is_admitted(&permissions, CREATE, &body), "{body}");
+    }
+}
+
+#[test]
+fn an_equivalent_needs_confinement_and_no_denial_of_either_form() {
+    let get = r#"{"last_by_subj": "$KV.b.own.a"}"#;
+    let watch = watcher(json!({}));
+    let watched_key = "$JS.API.CONSUMER.CREATE.KV_b.*.$KV.b.own.a";
+    let fetched_key = "$JS.API.DIRECT.GET.KV_b.$KV.b.own.a";
+    let confined = key_reader("own.*", &[]);
+    let unconfined = Permissions::new(PermissionRules {
+        is_confined: false,
+        ..confined.rules().unwrap().clone()
+    });
+    for (subject, payload, equivalent) in [
+        (CREATE, watch.as_str(), watched_key),
+        (GETS[0], get, fetched_key),
+        (GETS[1], get, fetched_key),
+    ] {
+        assert!(is_admitted(&confined, subject, payload), "{subject}");
+        assert!(!is_admitted(&unconfined, subject, payload), "{subject}");
+        for denied in [subject, equivalent] {
+            let permissions = key_reader("own.*", &[denied]);
+            assert!(!is_admitted(&permissions, subject, payload), "{denied}");
+        }
+        for (own, other) in [("KV_b", "KV_c"), ("KV_b", "*"), ("$JS.", "$JS.hub.")] {
+            let subject = subject.replace(own, other);
+            assert!(!is_admitted(&confined, &subject, payload), "{subject}");
         }
     }
 }
