@@ -63,7 +63,7 @@ pub struct PermissionRules {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_private_inboxes: bool,
     /// The user may not reach other subjects indirectly: by a reply subject, a deliver subject, a header, or a listing
-    /// of keys.
+    /// of keys. It implies [`PermissionRules::with_private_inboxes`].
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_confined: bool,
 }
@@ -134,6 +134,9 @@ impl Permissions {
         if let Some(responses) = &mut rules.allow_responses {
             *responses = responses.with_defaults();
             rules.publish.allow.get_or_insert_default();
+        }
+        if rules.is_confined {
+            rules = rules.with_private_inboxes();
         }
         Ok(Permissions::compile(rules))
     }

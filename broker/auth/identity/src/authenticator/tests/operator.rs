@@ -383,13 +383,17 @@ fn default_permissions_are_for_users_without_their_own() {
 }
 
 #[test]
-fn a_token_confines_its_user() {
+fn a_token_confines_its_user_and_keeps_it_from_the_inboxes_of_others() {
     let world = World::new();
+    assert!(!world.account.body.private_inboxes);
     let mut user = world.user();
+    user.body.limits.subscribe.allow = vec!["_INBOX.>".to_owned()];
     for is_confined in [false, true] {
         user.body.limits.confined = is_confined;
         let permissions = world.login(&user).expect("a login").permissions;
         assert_eq!(permissions.is_confined(), is_confined);
+        assert!(permissions.can_subscribe(b"_INBOX.own.*", None));
+        assert_eq!(permissions.can_subscribe(b"_INBOX.>", None), !is_confined);
     }
 }
 

@@ -36,7 +36,7 @@ fn user(read: &str, deny: &[&str]) -> Permissions {
         is_confined: true,
         ..PermissionRules::default()
     };
-    Permissions::new(rules.with_private_inboxes())
+    Permissions::new(rules)
 }
 
 /// The same user as grants derive it: no allow entry has a request that names its keys in the payload.
