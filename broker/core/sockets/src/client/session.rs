@@ -389,12 +389,12 @@ impl Session {
             }
         };
         if let Err(refusal) = sender.publish(publish, tracer, accepted, unanswered) {
-            self.refuse(&refusal, tracer);
+            self.refuse(publish, &refusal, tracer);
         }
     }
 
     #[cold]
-    fn refuse(&self, refusal: &ingress::Refusal, tracer: impl MaybeTrace) {
+    fn refuse(&self, publish: &Publish<'_>, refusal: &ingress::Refusal, tracer: impl MaybeTrace) {
         let Some(error) = refusal.error() else { return };
         if let Some(trace) = tracer.trace() {
             trace.refused(error.text().unwrap_or_default());
@@ -402,6 +402,12 @@ impl Session {
         let shared = &self.clients.shared;
         shared.log_refusal(&self.connection, &error, refusal.breach());
         self.send_error(&error);
+        if let Some(sender) = &self.sender
+            && sender.permissions().is_confined()
+            && reserved::is_management_request(&publish.subject)
+        {
+            send_not_granted(&self.connection, &sender.message(publish));
+        }
     }
 
     fn subscribe(&mut self, subject: &[u8], queue: Option<&[u8]>, sid: &[u8]) -> Result<(), Error> {
@@ -516,12 +522,8 @@ fn send_no_responders(connection: &Arc<Connection>, message: &Message<'_>) {
     let header = Builder::with_status(503, "")
         .add("Nats-Subject", &*message.subject)
         .build();
-    let matches = message.account.matches(&reply);
-    let own = matches.plain().find(|sub| match &sub.target {
-        Target::Client(target) => Arc::ptr_eq(target, connection),
-        _ => false,
-    });
-    if let Some(sid) = own.and_then(|sub| Field::new(sub.sid())) {
+    let own = own_subscription(connection, message.account, &reply);
+    if let Some(sid) = own.as_ref().and_then(|sub| Field::new(sub.sid())) {
         let size = SHORT_BYTES + reply.len() + sid.len();
         if is_go_object_write(connection, &message.subject) {
             let share = message.account.share();
@@ -535,6 +537,29 @@ fn send_no_responders(connection: &Arc<Connection>, message: &Message<'_>) {
         });
     }
 }
+
+/// Responds to a refused API request. Most clients do not link a protocol error to its request, and would time out.
+#[cold]
+fn send_not_granted(connection: &Arc<Connection>, message: &Message<'_>) {
+    let Some(reply) = message.reply else { return };
+    let own = own_subscription(connection, message.account, &reply);
+    if let Some(sid) = own.as_ref().and_then(|sub| Field::new(sub.sid())) {
+        let size = SHORT_BYTES + reply.len() + sid.len() + NOT_GRANTED.len();
+        connection.send(size, |out| encode::msg(out, reply, sid, None, NOT_GRANTED));
+    }
+}
+
+/// The connection's own subscription to a reply subject.
+fn own_subscription(connection: &Arc<Connection>, account: &Account, reply: &[u8]) -> Option<Sub> {
+    let matches = account.matches(reply);
+    let own = matches.plain().find(|sub| match &sub.target {
+        Target::Client(target) => Arc::ptr_eq(target, connection),
+        _ => false,
+    });
+    own.cloned()
+}
+
+const NOT_GRANTED: &[u8] = br#"{"error":{"code":403,"description":"permissions violation: the user's grants do not cover this request or all of its keys"}}"#;
 
 /// A publish ack with JetStream's error 10008.
 const UNAVAILABLE: &[u8] = br#"{"error":{"code":503,"err_code":10008,"description":"JetStream system temporarily unavailable"}}"#;

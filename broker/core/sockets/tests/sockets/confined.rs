@@ -134,6 +134,18 @@ async fn a_request_may_name_the_users_keys_in_its_payload() {
 }
 
 #[tokio::test]
+async fn a_refused_api_request_gets_a_response() {
+    let server = server().await;
+    let mut client = connect(&server, "web").await;
+    client.send("SUB _INBOX.a.* 1\r\n").await;
+    let request = with_payload(&format!("PUB {CREATE} _INBOX.a.1"), &watcher_of(">"));
+    client.send(request).await;
+    client.expect(violation(&format!("to {CREATE:?}"))).await;
+    let error = r#"{"error":{"code":403,"description":"permissions violation: the user's grants do not cover this request or all of its keys"}}"#;
+    client.expect(with_payload("MSG _INBOX.a.1 1", error)).await;
+}
+
+#[tokio::test]
 async fn a_leafnode_loses_only_the_messages_that_reach_too_far() {
     let hub = server().await;
     let settings = hub.accept_leaves(|_| {}).await;
