@@ -20,7 +20,7 @@ const RESERVED_STARTS: [&str; 4] = ["$", "_INBOX", "_R_.", "_GR_."];
 /// What the brokers last reported about a User's streams and consumers. It is stored in the ledger.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Targets {
+pub struct Targets {
     /// By name, the subjects of each stream that its grant uses.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) streams: BTreeMap<String, Vec<String>>,

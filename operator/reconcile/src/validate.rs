@@ -18,7 +18,8 @@ use crate::dereference::{AckCeilings, Place, References};
 
 pub(crate) use account::{Exporter, Rotation, Signing, ValidatedAccount, export_kind};
 pub(crate) use consumer::{complete as complete_consumer, follow_stream_replicas};
-pub(crate) use user::{Life, Proof, ValidatedUser, check_size, user_limits};
+pub use user::user_limits;
+pub(crate) use user::{Life, Proof, ValidatedUser, check_size};
 
 /// The shortest age and duplicate window that servers accept.
 const SHORTEST: Duration = Duration::from_nanos(100_000_000);

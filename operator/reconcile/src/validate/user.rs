@@ -80,7 +80,7 @@ pub(super) fn validate(user: &User, to: References) -> Result<ValidatedUser, Inv
 }
 
 /// The permissions and limits in a user's token.
-pub(crate) fn user_limits(user: &User, targets: &Targets) -> jwt::UserLimits {
+pub fn user_limits(user: &User, targets: &Targets) -> jwt::UserLimits {
     let spec = &user.spec;
     let (mut publish, mut subscribe, responses) = claims(spec.permissions.as_ref());
     if let Some(grants) = &spec.grants {

@@ -159,6 +159,8 @@ pub struct Replies {
 
 struct Analysis<'a> {
     rights: Rights,
+    /// The broker also checks the subjects in its reply subjects, headers and requests.
+    is_confined: bool,
     inventory: &'a Inventory,
     /// `$JS.API`, and its form in each domain.
     apis: Vec<String>,
@@ -197,6 +199,7 @@ impl<'a> Analysis<'a> {
         apis.extend(domains.map(|domain| client::api_prefix(Some(domain.as_str()))));
         let mut analysis = Analysis {
             rights: Rights::new(login.permissions.clone()),
+            is_confined: login.permissions.is_confined(),
             inventory,
             apis,
             reads_all_via: None,
@@ -207,7 +210,8 @@ impl<'a> Analysis<'a> {
             inventory.has_jetstream && defining.iter().any(|call| analysis.may_call(call));
         let rights = &analysis.rights;
         let published = rights.publish(">").subjects;
-        let responds_to_itself = rights.permissions.responses().is_some()
+        let responds_to_itself = !analysis.is_confined
+            && rights.permissions.responses().is_some()
             && published.iter().any(|it| !rights.subscribe(it).is_empty());
         analysis.reads_all_via = defines_streams.then_some(VIA_OWN_STREAM);
         let responding = responds_to_itself.then_some(VIA_OWN_REQUEST);
@@ -224,27 +228,41 @@ impl<'a> Analysis<'a> {
         apis.any(|api| self.may_publish(&format!("{api}.{call}")))
     }
 
+    /// For a consumer of another user. A confined user describes or deletes one only if an allow entry names it.
+    fn may_call_consumer(&self, call: &str, stream: &str, consumer: &str) -> bool {
+        let needs_name = self.is_confined && matches!(call, "INFO" | "DELETE");
+        let permissions = &self.rights.permissions;
+        self.apis.iter().any(|api| {
+            let subject = format!("{api}.CONSUMER.{call}.{stream}.{consumer}");
+            self.may_publish(&subject)
+                && (!needs_name || permissions.names_last_token(subject.as_bytes()))
+        })
+    }
+
     fn lists_connections(&self) -> bool {
         CONNECTION_LISTS.iter().any(|it| self.may_publish(it))
     }
 
-    /// The filters that it may append to a call. They are published as literal tokens, so a `*` in a rule also matches a
-    /// filter's `>`, and a wildcard passes the denial of a single subject.
+    /// The filters that it may append to a call. They are published as literal tokens, so unless the user is confined, a `*`
+    /// in a rule also matches a filter's `>`, and a wildcard passes the denial of a single subject.
     fn filters_of(&self, call: &str) -> Scope {
-        let mut filters: Vec<String> = Vec::new();
+        let mut scope = Scope::default();
         for api in &self.apis {
             let prefix = format!("{api}.{call}");
             let permitted = self.rights.publish(&format!("{prefix}.>"));
-            filters.extend(permitted.below(&prefix).subjects);
+            scope.merge(permitted.below(&prefix));
         }
-        Scope::of(
-            filters
-                .into_iter()
-                .map(|filter| match filter.strip_suffix('*') {
-                    Some(head) if head.is_empty() || head.ends_with('.') => format!("{head}>"),
-                    _ => filter,
-                }),
-        )
+        if self.is_confined {
+            // A denial may hold for only one domain or consumer name.
+            let is_denied = |filter: &String| !self.may_call(&format!("{call}.{filter}"));
+            scope.except.retain(is_denied);
+            return scope;
+        }
+        let widened = |filter: String| match filter.strip_suffix('*') {
+            Some(head) if head.is_empty() || head.ends_with('.') => format!("{head}>"),
+            _ => filter,
+        };
+        Scope::of(scope.subjects.into_iter().map(widened))
     }
 
     fn publish(&self, filter: &str) -> Ways {
@@ -298,15 +316,23 @@ impl<'a> Analysis<'a> {
                 reach.operations.push(operation);
             }
         }
-        if config.allow_rollup_hdrs && !reach.write.is_empty() {
-            reach.operations.push("purge by a rollup header");
-        }
-        if self.may_call(&format!("STREAM.INFO.{name}")) {
-            reach.operations.push("list subjects");
-        }
-        if self.creates_consumer(name, "*") {
-            reach.operations.push("create consumers");
-        }
+        let describes = self.may_call(&format!("STREAM.INFO.{name}"));
+        let operations = if self.is_confined {
+            let watches = !self.watched(name).is_empty();
+            vec![
+                (describes && watches, "list the subjects that it may watch"),
+                (watches, "create watchers"),
+            ]
+        } else {
+            let rolls_up = config.allow_rollup_hdrs && !reach.write.is_empty();
+            vec![
+                (rolls_up, "purge by a rollup header"),
+                (describes, "list subjects"),
+                (self.creates_consumer(name, "*"), "create consumers"),
+            ]
+        };
+        let allowed = operations.into_iter().filter(|(is_allowed, _)| *is_allowed);
+        reach.operations.extend(allowed.map(|(_, name)| name));
         for (consumer, config) in &stream.consumers {
             let operations = self.consumer(name, consumer, config, &mut reach.read);
             if !operations.is_empty() {
@@ -332,30 +358,42 @@ impl<'a> Analysis<'a> {
         if !config.subjects.is_empty() {
             reach.write.add_all(self.writes_all_via);
         }
-        if config.allow_msg_schedules && !reach.write.is_empty() {
+        if self.schedules_freely(config) && !reach.write.is_empty() {
             reach.write.add_all(Some("the target of a schedule"));
+        }
+    }
+
+    /// Whether a schedule that it publishes can have any target and source in the stream.
+    fn schedules_freely(&self, config: &StreamConfig) -> bool {
+        config.allow_msg_schedules && !self.is_confined
+    }
+
+    /// The subjects of a stream that it reads through a consumer that it creates.
+    fn watched(&self, stream: &str) -> Scope {
+        let unfiltered = [
+            format!("CONSUMER.CREATE.{stream}"),
+            format!("CONSUMER.CREATE.{stream}.*"),
+            format!("CONSUMER.DURABLE.CREATE.{stream}.*"),
+        ];
+        // A confined user's filters must be allowed in the subject, even if they are in the payload.
+        match !self.is_confined && unfiltered.iter().any(|call| self.may_call(call)) {
+            true => Scope::all(),
+            false => self.filters_of(&format!("CONSUMER.CREATE.{stream}.*")),
         }
     }
 
     fn add_reads(&self, name: &str, config: &StreamConfig, reach: &mut StreamReach) {
         let unfiltered = [
-            ("STREAM.MSG.GET", "", "get"),
-            ("DIRECT.GET", "", "direct get"),
-            ("STREAM.SNAPSHOT", "", "a snapshot"),
-            ("CONSUMER.CREATE", "", "a consumer that it creates"),
-            ("CONSUMER.CREATE", ".*", "a consumer that it creates"),
-            (
-                "CONSUMER.DURABLE.CREATE",
-                ".*",
-                "a consumer that it creates",
-            ),
+            ("STREAM.MSG.GET", "get"),
+            ("DIRECT.GET", "direct get"),
+            ("STREAM.SNAPSHOT", "a snapshot"),
         ];
-        for (call, tail, via) in unfiltered {
-            if self.may_call(&format!("{call}.{name}{tail}")) {
+        for (call, via) in unfiltered {
+            if self.may_call(&format!("{call}.{name}")) {
                 reach.read.add_all(Some(via));
             }
         }
-        let consumed = self.filters_of(&format!("CONSUMER.CREATE.{name}.*"));
+        let consumed = self.watched(name);
         reach.read.add(consumed, Some("a consumer that it creates"));
         let fetched = self.filters_of(&format!("DIRECT.GET.{name}"));
         reach.read.add(fetched, Some("direct get"));
@@ -377,7 +415,7 @@ impl<'a> Analysis<'a> {
             }
         }
         let sees_messages = !reach.read.is_empty() || !reach.watch.is_empty();
-        if config.allow_msg_schedules && !reach.write.is_empty() && sees_messages {
+        if self.schedules_freely(config) && !reach.write.is_empty() && sees_messages {
             reach.read.add_all(Some("the source of a schedule"));
         }
     }
@@ -428,13 +466,13 @@ impl<'a> Analysis<'a> {
         if acks || receives && self.rights.permissions.responses().is_some() {
             operations.push("acknowledge");
         }
-        if self.creates_consumer(stream, name) {
+        if !self.is_confined && self.creates_consumer(stream, name) {
             operations.push("update");
         }
         for (operation, calls) in CONSUMER_OPERATIONS {
             if calls
                 .iter()
-                .any(|call| self.may_call(&format!("CONSUMER.{call}.{stream}.{name}")))
+                .any(|call| self.may_call_consumer(call, stream, name))
             {
                 operations.push(operation);
             }
@@ -452,7 +490,7 @@ impl<'a> Analysis<'a> {
                 .permissions
                 .names_subscription(subject.as_bytes())
             && !self.lists_connections()
-            && !self.may_call(&format!("CONSUMER.INFO.{stream}.{name}"))
+            && !self.may_call_consumer("INFO", stream, name)
             && !self.may_call(&format!("CONSUMER.LIST.{stream}"));
         !is_secret && !self.rights.subscribe(subject).is_empty()
     }
@@ -483,6 +521,7 @@ impl<'a> Analysis<'a> {
     fn notes(&self, login: &Login, account: &AccountClaims) -> Vec<&'static str> {
         let publishes = self.rights.publish(">");
         let is_restricted = self.writes_all_via.is_none() && !publishes.covers(&Scope::all());
+        let redirects = is_restricted && !self.is_confined;
         let callout = &account.body.authorization;
         let notes = [
             (
@@ -502,11 +541,11 @@ impl<'a> Analysis<'a> {
                 "It may respond to the reply subject of any request that it receives.",
             ),
             (
-                is_restricted && !publishes.is_empty(),
+                redirects && !publishes.is_empty(),
                 "It can name any reply subject, so it can have responses and pulled messages sent to any subject or stream.",
             ),
             (
-                is_restricted && self.inventory.has_jetstream && self.creates_consumer("*", "*"),
+                redirects && self.inventory.has_jetstream && self.creates_consumer("*", "*"),
                 "It can name any deliver subject, so it can have the messages that it may read sent to any subject or stream.",
             ),
         ];

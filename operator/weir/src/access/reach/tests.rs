@@ -184,3 +184,98 @@ fn an_unrestricted_user_reads_the_replies_to_others() {
     assert_eq!(subjects(&reach.publish), [">"]);
     assert!(reach.notes.is_empty());
 }
+
+/// The reach of a User with these grants and permissions, where streams accept rollups and schedules, and the bucket has
+/// the consumers of others.
+fn granted(grants: Value, permissions: Value) -> Reach {
+    let user = json!({
+        "apiVersion": "weir.dev/v1", "kind": "User",
+        "metadata": {"name": "web", "namespace": "shop"},
+        "spec": {"accountRef": {"name": "shop"}, "grants": grants, "permissions": permissions},
+    });
+    let user: api::User = serde_json::from_value(user).unwrap();
+    let targets = json!({"streams": {"ORDERS": ["orders.>"]}});
+    let targets: reconcile::Targets = serde_json::from_value(targets).unwrap();
+    let rules = reconcile::user_limits(&user, &targets).permission_rules();
+
+    let mut inventory = shop();
+    for (name, subjects) in [("ORDERS", "orders.>"), ("KV_settings", "$KV.settings.>")] {
+        let config = json!({
+            "name": name, "subjects": [subjects], "allow_rollup_hdrs": true, "allow_msg_schedules": true,
+        });
+        inventory.streams.get_mut(name).unwrap().config = config.into();
+    }
+    let bucket = inventory.streams.get_mut("KV_settings").unwrap();
+    for (name, config) in [
+        ("indexer", json!({"durable_name": "indexer"})),
+        ("watcher", json!({"deliver_subject": "_INBOX.8Kq3vXo1"})),
+    ] {
+        bucket.consumers.insert(name.to_owned(), config.into());
+    }
+    reach_with(json!(rules), &inventory)
+}
+
+#[test]
+fn a_user_with_grants_reaches_exactly_what_they_name() {
+    let grants = json!({
+        "streams": [{"name": "ORDERS", "subjects": ["orders.web.*"]}],
+        "consumers": [{"stream": "ORDERS", "name": "shipping"}],
+        "buckets": [{"name": "settings", "read": ["flags.*"], "write": ["flags.web"]}],
+    });
+    let reach = granted(grants, Value::Null);
+    let orders = &reach.streams["ORDERS"];
+    assert_eq!(subjects(&orders.write), ["orders.web.*"]);
+    assert_eq!(subjects(&orders.read), ["orders.placed"]);
+    assert!(orders.operations.is_empty(), "{orders:?}");
+    assert_eq!(
+        json!(orders.consumers),
+        json!({"shipping": ["receive", "acknowledge"]})
+    );
+    let bucket = &reach.streams["KV_settings"];
+    assert_eq!(subjects(&bucket.write), ["flags.web"]);
+    assert_eq!(subjects(&bucket.read), ["flags.*"]);
+    assert_eq!(
+        bucket.operations,
+        ["list the subjects that it may watch", "create watchers"]
+    );
+    assert!(bucket.consumers.is_empty(), "{bucket:?}");
+    assert_eq!(reach.replies.prefix.as_deref(), Some("_INBOX_user._web"));
+    assert_eq!(reach.replies.reads_others_via, None);
+    assert!(reach.imports.is_empty() && reach.notes.is_empty());
+}
+
+#[test]
+fn a_reader_of_a_whole_bucket_changes_nothing() {
+    let grants = json!({"buckets": [{"name": "settings", "read": [">"]}]});
+    let reach = granted(grants, Value::Null);
+    assert_eq!(Vec::from_iter(reach.streams.keys()), ["KV_settings"]);
+    let bucket = &reach.streams["KV_settings"];
+    assert_eq!(subjects(&bucket.read), [">"]);
+    assert!(bucket.write.is_empty() && bucket.consumers.is_empty());
+}
+
+#[test]
+fn a_key_that_is_denied_to_a_user_with_grants_stays_closed() {
+    let grants = json!({"buckets": [{"name": "settings", "write": ["flags.*"]}]});
+    let deny = ["$JS.API.DIRECT.GET.KV_settings.$KV.settings.flags.root"];
+    let reach = granted(grants, json!({"publish": {"deny": deny}}));
+    let bucket = &reach.streams["KV_settings"];
+    assert_eq!(
+        json!(bucket.read),
+        json!([{"subjects": ["flags.*"], "except": ["flags.root"], "via": "direct get"}])
+    );
+    assert!(bucket.operations.is_empty(), "{bucket:?}");
+}
+
+#[test]
+fn a_confined_responder_gains_nothing_from_its_own_requests() {
+    let rules = json!({
+        "publish": {"allow": ["price"]},
+        "subscribe": {"allow": ["price"]},
+        "allow_responses": {"max_msgs": 1, "expires_ns": -1},
+        "is_confined": true,
+    });
+    let reach = reach_with(rules, &shop());
+    assert_eq!(subjects(&reach.publish), ["price"]);
+    assert!(reach.streams.is_empty());
+}
