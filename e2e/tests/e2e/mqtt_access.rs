@@ -119,24 +119,29 @@ async fn a_bearer_jwt_is_the_password_until_it_is_revoked() {
     assert_eq!(device.closed().await, Some(NOT_AUTHORIZED));
 }
 
-#[tokio::test]
-async fn a_filter_must_name_a_private_inbox() {
+/// Operator mode, with one account besides the system account.
+fn operator_mode(tenant: &KeyPair, has_private_inboxes: bool) -> String {
     let operator = KeyPair::new_operator();
     let system = KeyPair::new_account();
-    let tenant = KeyPair::new_account();
     let limits = json!({"subs": -1, "data": -1, "payload": -1, "conn": -1, "wildcards": true,
         "mem_storage": -1, "disk_storage": -1, "streams": -1, "consumer": -1});
-    let claims = json!({"type": "account", "limits": limits, "private_inboxes": true});
-    let config = format!(
+    let claims =
+        json!({"type": "account", "limits": limits, "private_inboxes": has_private_inboxes});
+    format!(
         "accounts {{}}\noperator: {:?}\nsystem_account: {system_key}\nresolver: MEMORY\n\
          resolver_preload {{ {system_key}: {:?}, {}: {:?} }}\n",
         jwt(&operator, &operator, json!({"type": "operator"})),
         jwt(&operator, &system, json!({"type": "account"})),
         tenant.public_key(),
-        jwt(&operator, &tenant, claims),
+        jwt(&operator, tenant, claims),
         system_key = system.public_key(),
-    );
-    let site = Site::start(&config).await;
+    )
+}
+
+#[tokio::test]
+async fn a_filter_must_name_a_private_inbox() {
+    let tenant = KeyPair::new_account();
+    let site = Site::start(&operator_mode(&tenant, true)).await;
     let connect = |client_id: &str| {
         let claims = json!({"type": "user", "subs": -1, "data": -1, "payload": -1,
             "bearer_token": true, "sub": {"deny": ["secret"]}});
@@ -158,6 +163,47 @@ async fn a_filter_must_name_a_private_inbox() {
         }
         assert_eq!(device.receive().await.topic, "_INBOX/own/1");
     }
+}
+
+#[tokio::test]
+async fn a_confined_device_reaches_nothing_indirectly() {
+    let tenant = KeyPair::new_account();
+    let site = Site::start(&operator_mode(&tenant, false)).await;
+    let connect = |client_id: &str, is_confined: bool| {
+        let claims = json!({"type": "user", "subs": -1, "data": -1, "payload": -1,
+            "bearer_token": true, "confined": is_confined,
+            "pub": {"allow": ["own.*"]}, "sub": {"allow": ["own.*", "_INBOX.>"]}});
+        let token = jwt(&tenant, &KeyPair::new_user(), claims);
+        Connect::new(V5, client_id).login("anybody", &token)
+    };
+    let mut observer = connect("observer", false).open(site.port).await.0;
+    assert_eq!(observer.subscribe("own/+", 1).await, 1);
+    let mut device = connect("device", true).open(site.port).await.0;
+    assert_eq!(device.subscribe("_INBOX/#", 1).await, NOT_AUTHORIZED);
+
+    let message = |payload: &str| Message::new("own/a", payload, 1);
+    let with_header =
+        |name: &str, value: &str| message("refused").with(id::USER_PROPERTY, (name, value));
+    for refused in [
+        message("refused").with(id::RESPONSE_TOPIC, "other"),
+        with_header("Nats-Rollup", "all"),
+        with_header("Nats-Schedule-Target", "other"),
+    ] {
+        let with_will = connect("will", true).will(refused.clone());
+        assert_eq!(site.answer_to(with_will).await, NOT_AUTHORIZED);
+        assert_eq!(device.publish(refused).await, NOT_AUTHORIZED);
+    }
+
+    let allowed = |payload: &str| {
+        message(payload)
+            .with(id::RESPONSE_TOPIC, "_INBOX/token/1")
+            .with(id::USER_PROPERTY, ("Nats-Rollup", "sub"))
+    };
+    assert_eq!(device.publish(allowed("published")).await, 0);
+    assert_eq!(observer.receive().await.text(), "published");
+    let with_will = connect("will", true).will(allowed("gone"));
+    drop(with_will.open(site.port).await);
+    assert_eq!(observer.receive().await.text(), "gone");
 }
 
 #[tokio::test]
