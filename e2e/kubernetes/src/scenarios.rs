@@ -15,6 +15,7 @@ mod flux;
 mod following;
 mod full_volume;
 mod gitops;
+mod grants;
 mod imported;
 mod imported_backup;
 mod install;
@@ -307,6 +308,7 @@ const ALL: &[Scenario] = &[
     shown("revocation while brokers are down", |world| {
         Box::pin(revocation::brokers_down(world))
     }),
+    shown("grants by name", |world| Box::pin(grants::by_name(world))),
     shown("isolation of imports", |world| {
         Box::pin(isolation::imports(world))
     }),
