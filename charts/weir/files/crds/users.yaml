@@ -83,6 +83,89 @@ spec:
                 maxLength: 64
                 pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                 type: string
+              grants:
+                properties:
+                  buckets:
+                    items:
+                      properties:
+                        name:
+                          maxLength: 250
+                          minLength: 1
+                          pattern: ^[a-zA-Z0-9_-]+$
+                          type: string
+                        read:
+                          items:
+                            maxLength: 1024
+                            minLength: 1
+                            pattern: ^[^\s.]+(\.[^\s.]+)*$
+                            type: string
+                          maxItems: 256
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        write:
+                          items:
+                            maxLength: 1024
+                            minLength: 1
+                            pattern: ^[^\s.]+(\.[^\s.]+)*$
+                            type: string
+                          maxItems: 256
+                          type: array
+                          x-kubernetes-list-type: atomic
+                      required:
+                      - name
+                      type: object
+                    maxItems: 128
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  consumers:
+                    items:
+                      properties:
+                        name:
+                          maxLength: 255
+                          minLength: 1
+                          pattern: ^[^\s.*>/\\]+$
+                          type: string
+                        stream:
+                          maxLength: 255
+                          minLength: 1
+                          pattern: ^[^\s.*>/\\]+$
+                          type: string
+                      required:
+                      - name
+                      - stream
+                      type: object
+                    maxItems: 128
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  streams:
+                    items:
+                      properties:
+                        name:
+                          maxLength: 255
+                          minLength: 1
+                          pattern: ^[^\s.*>/\\]+$
+                          type: string
+                        subjects:
+                          items:
+                            maxLength: 1024
+                            minLength: 1
+                            pattern: ^[^\s.]+(\.[^\s.]+)*$
+                            type: string
+                          maxItems: 256
+                          minItems: 1
+                          type: array
+                          x-kubernetes-list-type: atomic
+                      required:
+                      - name
+                      type: object
+                    maxItems: 128
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                type: object
               limits:
                 properties:
                   allowedConnectionTypes:
@@ -522,6 +605,106 @@ spec:
                 maxLength: 64
                 pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
                 type: string
+              grants:
+                description: |-
+                  The streams, consumers and buckets that the user may use, from which its subjects are derived. A user with
+                  `grants` may do nothing else, except receive replies and what `permissions` allows. Its first credentials are
+                  issued once all of them exist.
+                properties:
+                  buckets:
+                    description: Key-value buckets whose keys the user may read or write.
+                    items:
+                      description: The right to read or write keys of a bucket. It needs `read`, `write` or both.
+                      properties:
+                        name:
+                          description: Name of the bucket on the brokers.
+                          maxLength: 250
+                          minLength: 1
+                          pattern: ^[a-zA-Z0-9_-]+$
+                          type: string
+                        read:
+                          description: 'Keys that the user may get, watch, list and read the history of, such as `flags.*`, or `>` for all. Default: none.'
+                          items:
+                            maxLength: 1024
+                            minLength: 1
+                            pattern: ^[^\s.]+(\.[^\s.]+)*$
+                            type: string
+                          maxItems: 256
+                          type: array
+                          x-kubernetes-list-type: atomic
+                        write:
+                          description: 'Keys that the user may get, put, create, update, delete and purge. Default: none.'
+                          items:
+                            maxLength: 1024
+                            minLength: 1
+                            pattern: ^[^\s.]+(\.[^\s.]+)*$
+                            type: string
+                          maxItems: 256
+                          type: array
+                          x-kubernetes-list-type: atomic
+                      required:
+                      - name
+                      type: object
+                    maxItems: 128
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  consumers:
+                    description: Consumers whose messages the user may receive and acknowledge.
+                    items:
+                      description: 'The right to work on a consumer: read its info, pull or subscribe to its deliver subject, and acknowledge.'
+                      properties:
+                        name:
+                          description: Name of the consumer on the brokers.
+                          maxLength: 255
+                          minLength: 1
+                          pattern: ^[^\s.*>/\\]+$
+                          type: string
+                        stream:
+                          description: Name of the consumer's stream on the brokers.
+                          maxLength: 255
+                          minLength: 1
+                          pattern: ^[^\s.*>/\\]+$
+                          type: string
+                      required:
+                      - name
+                      - stream
+                      type: object
+                    maxItems: 128
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  streams:
+                    description: Streams that the user may publish to.
+                    items:
+                      description: The right to publish to a stream.
+                      properties:
+                        name:
+                          description: Name of the stream on the brokers.
+                          maxLength: 255
+                          minLength: 1
+                          pattern: ^[^\s.*>/\\]+$
+                          type: string
+                        subjects:
+                          description: 'Only these subjects, each of which must lie within one of the stream''s. Default: all of the stream''s subjects.'
+                          items:
+                            maxLength: 1024
+                            minLength: 1
+                            pattern: ^[^\s.]+(\.[^\s.]+)*$
+                            type: string
+                          maxItems: 256
+                          minItems: 1
+                          type: array
+                          x-kubernetes-list-type: atomic
+                      required:
+                      - name
+                      type: object
+                    maxItems: 128
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                type: object
               limits:
                 description: Limits for each of the user's connections. Omitted limits are unlimited.
                 properties:
@@ -629,7 +812,9 @@ spec:
                 - issuer
                 type: object
               permissions:
-                description: 'Publish and subscribe permissions. Default: the account''s `defaultPermissions`, or unrestricted if it has none.'
+                description: |-
+                  Publish and subscribe permissions. With `grants`, `allow` adds to their subjects, an absent `allow` adds none, and
+                  `deny` wins. Default without `grants`: the account's `defaultPermissions`, or unrestricted if it has none.
                 properties:
                   allowResponses:
                     description: Allow publishing to the reply subjects of received requests, regardless of `publish`.
@@ -749,8 +934,8 @@ spec:
                 description: |-
                   Template of the credentials Secret, which holds `user.creds` or `user.jwt`, `url` and, with TLS, `ca.crt`.
                   With `authMethod: Password` it adds `username` and `password`. Except for `JWT` and `NKey`, an MQTT listener adds
-                  `mqtt-url` and, with TLS, `mqtt-ca.crt`. With TLS for leafnodes, it holds `leafnode-ca.crt`. If `permissions.subscribe.allow`
-                  lists `_INBOX_user.NAME.>`, `inbox-prefix` holds `_INBOX_user.NAME`.
+                  `mqtt-url` and, with TLS, `mqtt-ca.crt`. With TLS for leafnodes, it holds `leafnode-ca.crt`. With `grants`, or if
+                  `permissions.subscribe.allow` lists `_INBOX_user.NAME.>`, `inbox-prefix` holds the User's private inbox prefix.
                   Kubernetes only. Default: a Secret named after the User.
                 properties:
                   annotations:
