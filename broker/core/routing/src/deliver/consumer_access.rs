@@ -74,6 +74,11 @@ impl<'a> Consumer<'a> {
         }
     }
 
+    pub fn pull_subject(&self) -> Vec<u8> {
+        let call = b"CONSUMER.MSG.NEXT".as_slice();
+        [LOCAL_API, call, self.stream, self.name].join(&b'.')
+    }
+
     /// Whether [`Access::Filtered`] covers a stored subject.
     pub fn may_filter(&self, permissions: &Permissions, stored: &[u8]) -> bool {
         permissions.can_publish(&self.creation(LOCAL_API, stored))
@@ -233,7 +238,7 @@ mod tests {
     fn each_use_of_a_consumer_counts_for_that_consumer_only() {
         for entry in [
             "$JS.API.CONSUMER.MSG.NEXT.S.C",
-            "$JS.API.CONSUMER.INFO.S.C $JS.*.*.*.*.*.*.*.*",
+            "$JS.API.CONSUMER.INFO.S.C $JS.*.S.C.>",
             "$JS.API.CONSUMER.CREATE.S",
             "$JS.API.CONSUMER.CREATE.S.*.$KV.settings.flags",
             "$JS.API.CONSUMER.DURABLE.CREATE.S.C",

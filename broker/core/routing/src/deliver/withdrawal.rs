@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use wire::{Field, withdrawn_pulls};
 
-use super::{NoTrace, deliver};
+use super::{NoTrace, consumer_access::Consumer, deliver};
 use crate::{
     batch,
     model::{
@@ -42,7 +42,7 @@ impl Account {
         for (token, expected) in ended {
             let mapped = self.mapped(&expected.request);
             let subject = mapped.unwrap_or_else(|| expected.request.to_vec());
-            if expected.is_reverse || !withdrawn_pulls::is_pull(&subject) {
+            if expected.is_reverse || pull_subject(&subject).is_none() {
                 continue;
             }
             let reply = match expected.measure.is_some() {
@@ -63,7 +63,9 @@ impl Account {
                 self.end_imported_pulls(link, subject, replies);
             }
         }
-        self.send_notices(subject, replies);
+        if let Some(pull_subject) = pull_subject(subject) {
+            self.send_notices(&pull_subject, replies);
+        }
     }
 
     /// Reports to its consumer that the delivery with this ack subject, which was sent to `destination`, was refused.
@@ -114,5 +116,13 @@ impl Account {
                 && expected.request[..] == request[..]
                 && replies.iter().any(|reply| reply[..] == expected.reply[..])
         });
+    }
+}
+
+/// The subject on which a consumer takes pulls, if a request may have opened one. An ack does so with `+NXT`.
+fn pull_subject(request: &[u8]) -> Option<Vec<u8>> {
+    match withdrawn_pulls::is_pull(request) {
+        true => Some(request.to_vec()),
+        false => Consumer::of(request, false).map(|consumer| consumer.pull_subject()),
     }
 }
