@@ -75,7 +75,7 @@ fn permissions(scenario: &Scenario, role: Role, withdrawal: Option<Withdrawal>) 
     }
     let publish = match withdrawal {
         Some(Withdrawal::ApiDenied) => json!(["orders.>"]),
-        _ => json!(["$JS.API.>", "$JS.ACK.>", "quotes.>"]),
+        _ => json!(["$JS.API.>", "$JS.hub.API.>", "$JS.ACK.>", "quotes.>"]),
     };
     let subscribe = match withdrawal {
         Some(Withdrawal::SubscriptionDenied) => json!(["other"]),

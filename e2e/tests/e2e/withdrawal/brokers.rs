@@ -26,6 +26,7 @@ pub struct Brokers<'a> {
     issuer: Issuer,
     /// Of every broker, running or not.
     ports: Vec<Ports>,
+    store_dirs: Vec<PathBuf>,
     running: Vec<Broker>,
     /// The faulty broker while it is down.
     stopped: Option<Setup>,
@@ -56,6 +57,7 @@ impl<'a> Brokers<'a> {
             fault,
             issuer: Issuer::new(),
             ports: setups.iter().map(ports_of).collect(),
+            store_dirs: setups.iter().map(|it| it.store_dir.clone()).collect(),
             running: Vec::new(),
             stopped: None,
             withdrawals: BTreeMap::new(),
@@ -198,8 +200,10 @@ impl<'a> Brokers<'a> {
         let Ports { leaf, mqtt, .. } = self.ports[number];
         let replicas = self.fault.replicas();
         let timeout = "authorization { timeout: 60 }";
+        let store_dir = &self.store_dirs[number];
         format!(
             "{timeout}\n\
+             jetstream {{ store_dir: {store_dir:?}, domain: hub }}\n\
              leafnodes {{ listen: \"127.0.0.1:{leaf}\", ping_interval: \"2m\", {timeout} }}\n\
              mqtt {{ listen: \"127.0.0.1:{mqtt}\", stream_replicas: {replicas}, {timeout} }}\n\
              {access}"

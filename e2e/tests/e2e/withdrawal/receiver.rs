@@ -179,7 +179,11 @@ impl<'a> Receiver<'a> {
             true => SINGLE_PULL,
             false => LARGE_PULL,
         };
-        let subject = self.role.pull_subject();
+        let mut subject = self.role.pull_subject();
+        // A leafnode reaches the API of its own account only through the hub's domain.
+        if self.scenario.delivery.is_leaf() && !self.scenario.is_imported() {
+            subject = subject.replace("$JS.API.", "$JS.hub.API.");
+        }
         self.request(subject.as_bytes(), body).await;
         self.pull_by_ack().await;
     }
