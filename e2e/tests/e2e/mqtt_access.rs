@@ -186,8 +186,7 @@ async fn a_confined_device_reaches_nothing_indirectly() {
         |name: &str, value: &str| message("refused").with(id::USER_PROPERTY, (name, value));
     for refused in [
         message("refused").with(id::RESPONSE_TOPIC, "other"),
-        with_header("Nats-Rollup", "all"),
-        with_header("Nats-Schedule-Target", "other"),
+        with_header("Nats-Expected-Last-Subject-Sequence-Subject", "other"),
     ] {
         let with_will = connect("will", true).will(refused.clone());
         assert_eq!(site.answer_to(with_will).await, NOT_AUTHORIZED);
@@ -197,7 +196,7 @@ async fn a_confined_device_reaches_nothing_indirectly() {
     let allowed = |payload: &str| {
         message(payload)
             .with(id::RESPONSE_TOPIC, "_INBOX/token/1")
-            .with(id::USER_PROPERTY, ("Nats-Rollup", "sub"))
+            .with(id::USER_PROPERTY, ("Nats-Msg-Id", payload))
     };
     assert_eq!(device.publish(allowed("published")).await, 0);
     assert_eq!(observer.receive().await.text(), "published");

@@ -160,12 +160,6 @@ async fn a_waiting_pull_ends_when_its_token_expires() {
     let key = Key::p256("1");
     let site = Site::start(dir.path(), ISSUER, json!({"jwks": jwks(&[&key])})).await;
     let lasting = key.sign(&claims(ISSUER, "web", Value::Null));
-    // The inbox keeps a subscriber, so that the pull does not end for lack of interest.
-    let mut listener = site.client(&lasting).await;
-    listener
-        .exchange("SUB inbox 1\r\n")
-        .await
-        .expect("it subscribes");
     let options = ConnectOptions::with_token(lasting).connection_timeout(e2e::DEADLINE);
     let owner = options
         .connect(site.broker.setup.url())
