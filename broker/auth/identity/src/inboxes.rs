@@ -9,6 +9,8 @@ pub const TOOLS_PREFIX: &str = "_INBOX_weir";
 pub const USERS_PREFIX: &str = "_INBOX_user";
 /// The start of every prefix.
 pub const COMMON_PREFIX: &str = "_INBOX";
+/// The length of the random token in the inboxes of the official clients.
+const RANDOM_TOKEN_BYTES: usize = 22;
 
 /// The inboxes that begin with one token.
 struct Family {
@@ -46,6 +48,17 @@ pub fn all() -> impl Iterator<Item = &'static str> {
 pub fn contain(subject: &[u8]) -> bool {
     subject.starts_with(COMMON_PREFIX.as_bytes())
         && all().any(|inboxes| subject::is_subset(subject, inboxes.as_bytes()))
+}
+
+/// Whether a subject or filter has the form of an inbox under a prefix that its client chose. Subjects that begin with
+/// `$` are the server's own.
+pub fn has_custom_prefix(subject: &[u8]) -> bool {
+    let is_random = |token: &[u8]| {
+        token.len() == RANDOM_TOKEN_BYTES && token.iter().all(u8::is_ascii_alphanumeric)
+    };
+    !subject.starts_with(b"$")
+        && !subject.starts_with(COMMON_PREFIX.as_bytes())
+        && subject::tokens(subject).skip(1).any(is_random)
 }
 
 /// Whether a filter matches inboxes whose random token it does not name.

@@ -22,6 +22,7 @@ use crate::{
     },
     protocol_log,
     rate::Rate,
+    reserved,
 };
 
 const WARNINGS_PER_SECOND: u64 = 1;
@@ -52,7 +53,9 @@ impl Connection {
 #[inline(always)]
 pub(super) fn refuses(message: &Message<'_>, sub: &Sub, target: &Arc<Connection>) -> bool {
     target.has_trait(traits::RESTRICTED_RECEIVER)
-        && message.reply.is_some()
+        && message
+            .reply
+            .is_some_and(|reply| reply.starts_with(reserved::ACK))
         && is_inbox(&message.subject)
         && refuses_in_inbox(message, sub, target)
 }
@@ -62,6 +65,7 @@ pub(super) fn refuses(message: &Message<'_>, sub: &Sub, target: &Arc<Connection>
 fn is_inbox(subject: &[u8]) -> bool {
     subject.starts_with(inboxes::COMMON_PREFIX.as_bytes())
         || subject.starts_with(SERVICE_REPLY.as_bytes())
+        || inboxes::has_custom_prefix(subject)
 }
 
 #[inline(never)]
@@ -121,13 +125,17 @@ fn is_exempt(message: &Message<'_>, sub: &Sub, permissions: &Permissions) -> boo
     let is_opaque_import = message
         .chain
         .is_some_and(|chain| !chain.last.subject.starts_with("$JS."));
-    is_opaque_import || is_observer(sub) || permissions.names_subscription(&message.subject)
+    is_opaque_import
+        || is_observer(sub, &message.subject)
+        || permissions.names_subscription(&message.subject)
 }
 
 /// Whether a subscription reads the messages of others, like `>`, rather than those of an inbox that it names.
-fn is_observer(sub: &Sub) -> bool {
+fn is_observer(sub: &Sub, inbox: &[u8]) -> bool {
     let first_token = subject::tokens(sub.subject()).next().unwrap_or_default();
-    !subject::is_literal(first_token) || inboxes::are_spanned_by(sub.subject())
+    !subject::is_literal(first_token)
+        || inboxes::are_spanned_by(sub.subject())
+        || (inboxes::has_custom_prefix(inbox) && !inboxes::has_custom_prefix(sub.subject()))
 }
 
 /// Whether a subscription that is neither an observer nor `is_own` matches a subject. Its deliveries must go on.
@@ -135,7 +143,7 @@ fn has_other_receiver(account: &Account, subject: &[u8], is_own: impl Fn(&Sub) -
     let matches = account.matches(subject);
     let members = matches.queues().flat_map(|queue| queue.all());
     let mut all = matches.plain().chain(members);
-    all.any(|sub| !is_own(sub) && !is_observer(sub))
+    all.any(|sub| !is_own(sub) && !is_observer(sub, subject))
 }
 
 /// Whether a notice of [`withdrawn_pulls`] from a leafnode could stop the deliveries to any other receiver.

@@ -9,6 +9,7 @@ use crate::support::{Client, Server, Users, options};
 
 const OWN_ACK: &str = "$JS.ACK.S.own.1.1.1.0.0";
 const OTHER_ACK: &str = "$JS.ACK.S.other.1.1.1.0.0";
+const CUSTOM_INBOX: &str = "deliver.web.Zk3vXo1TzLw8Kq3vXo1TzL";
 
 /// A server whose user `worker` may use only the consumer `own` and the keys `own.*`, and whose user `admin` is unrestricted.
 async fn server() -> Server {
@@ -105,12 +106,23 @@ async fn a_wildcard_inbox_keeps_receiving_replies() {
 }
 
 #[tokio::test]
+async fn an_inbox_with_a_custom_prefix_is_checked() {
+    let server = server().await;
+    let mut leader = subscriber(&server, "admin", "$JS.ACK.>").await;
+    let _worker = subscriber(&server, "worker", CUSTOM_INBOX).await;
+    assert!(deliver(&server, CUSTOM_INBOX, OWN_ACK));
+    assert!(!deliver(&server, CUSTOM_INBOX, OTHER_ACK));
+    expect_notice(&mut leader, CUSTOM_INBOX).await;
+}
+
+#[tokio::test]
 async fn a_permission_to_subscribe_keeps_its_meaning() {
     let server = server().await;
     for (filter, subject) in [
         ("deliver.orders", "deliver.orders"),
         ("_INBOX.named", "_INBOX.named"),
         ("_INBOX.>", "_INBOX.observed"),
+        ("deliver.>", CUSTOM_INBOX),
     ] {
         let mut worker = subscriber(&server, "worker", filter).await;
         assert!(deliver(&server, subject, OTHER_ACK), "{filter}");
