@@ -56,8 +56,8 @@ impl<'a> Consumer<'a> {
         link: Option<&Filter>,
     ) -> Option<Access> {
         let mut requests = self.imported_requests(permissions, account);
-        for prefix in self.api_prefixes(permissions, link) {
-            requests.extend(self.requests(permissions, prefix));
+        for prefix in self.api_prefixes(permissions, account, link) {
+            requests.extend(self.requests(permissions, &prefix));
         }
         let is_permitted = |request: &Vec<u8>| {
             link.is_none_or(|filter| !filter.is_blocked(request))
@@ -120,11 +120,12 @@ impl<'a> Consumer<'a> {
     }
 
     /// The prefixes under which the receiver may know the consumer's API, other than through this account's imports.
-    fn api_prefixes<'b>(
+    fn api_prefixes(
         &self,
-        permissions: &'b Permissions,
-        link: Option<&'b Filter>,
-    ) -> Vec<&'b [u8]> {
+        permissions: &Permissions,
+        account: &Account,
+        link: Option<&Filter>,
+    ) -> Vec<Vec<u8>> {
         let mut prefixes = vec![LOCAL_API];
         if self.is_foreign {
             prefixes.push(ANY_DOMAIN_API);
@@ -133,11 +134,34 @@ impl<'a> Consumer<'a> {
         let own_domain = link.into_iter().flat_map(|filter| &filter.inbound_only);
         prefixes.extend(own_domain.filter_map(|entry| api_prefix(entry.as_bytes())));
         let may_lead_there = |entry: &&[u8]| self.is_foreign || entry.starts_with(b"$JS.");
-        let entries = allowed(permissions).filter(may_lead_there);
-        prefixes.extend(entries.filter_map(api_prefix));
+        let mut prefixes: Vec<Vec<u8>> = prefixes.into_iter().map(<[u8]>::to_vec).collect();
+        for entry in allowed(permissions).filter(may_lead_there) {
+            match api_prefix(entry) {
+                Some(prefix) => prefixes.push(prefix.to_vec()),
+                None => prefixes.extend(self.served_prefix(account, entry)),
+            }
+        }
         prefixes.sort_unstable();
         prefixes.dedup();
         prefixes
+    }
+
+    /// The API prefix that an entry such as `shop.>` or `$JS.edge.>` covers. Only another server's subscription to that
+    /// API distinguishes it from an entry for ordinary subjects.
+    fn served_prefix(&self, account: &Account, entry: &[u8]) -> Option<Vec<u8>> {
+        let stem = entry.strip_suffix(b".>")?;
+        let call = b"CONSUMER.MSG.NEXT".as_slice();
+        let is_served = |prefix: &Vec<u8>| {
+            let pull = [prefix.as_slice(), call, self.stream, self.name].join(&b'.');
+            let matches = account.matches(&pull);
+            let members = matches.queues().flat_map(|queue| queue.all());
+            let mut all = matches.plain().chain(members);
+            all.any(|sub| {
+                sub.remote().is_some() && api_prefix(sub.subject()) == Some(prefix.as_slice())
+            })
+        };
+        let candidates = [stem.to_vec(), [stem, b".API".as_slice()].concat()];
+        candidates.into_iter().find(is_served)
     }
 
     /// The filters of the requests, as the account's service imports name them.

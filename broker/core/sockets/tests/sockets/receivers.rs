@@ -21,6 +21,7 @@ async fn server() -> Server {
         publish: allow(&[
             "$JS.API.CONSUMER.MSG.NEXT.S.own",
             "$JS.ACK.S.own.>",
+            "$JS.edge.>",
             "$JS.API.CONSUMER.CREATE.KV_b.*.$KV.b.own.*",
         ]),
         subscribe: allow(&["_INBOX.>", "_INBOX.named", "deliver.>"]),
@@ -156,6 +157,23 @@ async fn a_leafnode_receives_only_from_the_consumers_that_it_may_use() {
     assert!(!deliver(&hub, "_INBOX.a", OTHER_ACK));
     expect_notice(&mut leader, "_INBOX.a").await;
     assert!(!hub.has_interest("_INBOX.a"));
+}
+
+#[tokio::test]
+async fn a_wide_permission_counts_if_another_server_has_an_api_below_it() {
+    let hub = server().await;
+    let settings = hub.accept_leaves(|_| {}).await;
+    let mut leaf = bound_leaf(&settings, r#"{"user":"admin"}"#).await;
+    let _worker = subscriber(&hub, "worker", "_INBOX.a.*").await;
+    for (interest, is_delivered) in [("$JS.edge.>", false), ("$JS.edge.API.CONSUMER.>", true)] {
+        leaf.send(format!("LS+ {interest}\r\n")).await;
+        leaf.flush().await;
+        assert_eq!(
+            deliver(&hub, "_INBOX.a.1", OTHER_ACK),
+            is_delivered,
+            "{interest}"
+        );
+    }
 }
 
 #[tokio::test]
