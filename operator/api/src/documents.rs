@@ -293,6 +293,11 @@ impl Reader {
 
 /// Validates in the order of the API server: schema, then rules.
 fn resource(kind: Kind, document: Value) -> Result<Resource, Vec<Complaint>> {
+    // Null fields are dropped, and a User without grants is unrestricted.
+    if kind == Kind::User && document.pointer("/spec/grants").is_some_and(Value::is_null) {
+        let message = "has no value, which would leave the user unrestricted; write grants: {} to grant nothing";
+        return Err(vec![Complaint::new("spec.grants", message)]);
+    }
     let document = schema::admit(schema::of(kind.as_str()), document)?;
     let resource = match kind {
         Kind::Account => Resource::Account(typed(document)?),

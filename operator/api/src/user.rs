@@ -87,6 +87,12 @@ const DEFAULT_ROTATION_OVERLAP: Duration = Duration::from_secs(120);
 ).message(
     "a Secret's type is immutable; also change secretTemplate.name so that a new Secret is created"
 ))]
+#[x_kube(validation = Rule::new(
+    "!has(oldSelf.grants) || has(self.grants) || (has(self.permissions) && has(self.permissions.publish) && has(self.permissions.publish.allow) && has(self.permissions.subscribe) && has(self.permissions.subscribe.allow))"
+).message(
+    "removing grants would lift the user's restrictions; write grants: {} to grant nothing, or set both \
+     permissions.publish.allow and permissions.subscribe.allow, with [\">\"] for everything"
+))]
 #[serde(rename_all = "camelCase")]
 pub struct UserSpec {
     /// The Account that the user belongs to. Immutable.

@@ -499,3 +499,26 @@ fn the_examples_of_bridges_are_valid_and_so_are_their_users() {
     }
     assert_eq!(count, 11);
 }
+
+#[test]
+fn a_user_does_not_become_unrestricted_by_losing_its_last_grant() {
+    let user = |spec: &str| document("User", &format!("accountRef: {{name: shop}}\n{spec}"));
+    refused(&user("grants:"), 6, "spec.grants", "grants: {}");
+    let old = read_one(&user("grants: {streams: [{name: ORDERS}]}"));
+    for (spec, is_accepted) in [
+        ("grants: {}", true),
+        ("", false),
+        ("permissions: {publish: {allow: [a]}}", false),
+        (
+            "permissions: {publish: {deny: [a]}, subscribe: {allow: [a]}}",
+            false,
+        ),
+        (
+            "permissions: {publish: {allow: ['>']}, subscribe: {allow: ['>']}}",
+            true,
+        ),
+    ] {
+        let failures = read_one(&user(spec)).check_rules(Some(&old));
+        assert_eq!(failures.is_empty(), is_accepted, "{spec}: {failures:?}");
+    }
+}
