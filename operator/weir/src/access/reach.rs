@@ -228,15 +228,23 @@ impl<'a> Analysis<'a> {
         apis.any(|api| self.may_publish(&format!("{api}.{call}")))
     }
 
-    /// For a consumer of another user. A confined user describes or deletes one only if an allow entry names it.
+    /// For a consumer of another user. A confined user describes or deletes one only if an allow entry names it,
+    /// or if it manages that consumer.
     fn may_call_consumer(&self, call: &str, stream: &str, consumer: &str) -> bool {
-        let needs_name = self.is_confined && matches!(call, "INFO" | "DELETE");
+        let needs_name = self.is_confined
+            && matches!(call, "INFO" | "DELETE")
+            && !self.manages(stream, consumer);
         let permissions = &self.rights.permissions;
         self.apis.iter().any(|api| {
             let subject = format!("{api}.CONSUMER.{call}.{stream}.{consumer}");
             self.may_publish(&subject)
                 && (!needs_name || permissions.names_last_token(subject.as_bytes()))
         })
+    }
+
+    /// Whether a confined user may create, and so update, a consumer that is not a watcher.
+    fn manages(&self, stream: &str, consumer: &str) -> bool {
+        self.may_call(&format!("CONSUMER.DURABLE.CREATE.{stream}.{consumer}"))
     }
 
     fn lists_connections(&self) -> bool {
@@ -322,6 +330,7 @@ impl<'a> Analysis<'a> {
             vec![
                 (describes && watches, "list the subjects that it may watch"),
                 (watches, "create watchers"),
+                (self.manages(name, "*"), "create consumers"),
             ]
         } else {
             let rolls_up = config.allow_rollup_hdrs && !reach.write.is_empty();
@@ -466,7 +475,7 @@ impl<'a> Analysis<'a> {
         if acks || receives && self.rights.permissions.responses().is_some() {
             operations.push("acknowledge");
         }
-        if !self.is_confined && self.creates_consumer(stream, name) {
+        if self.manages(stream, name) || !self.is_confined && self.creates_consumer(stream, name) {
             operations.push("update");
         }
         for (operation, calls) in CONSUMER_OPERATIONS {

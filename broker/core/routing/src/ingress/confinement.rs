@@ -52,7 +52,7 @@ pub enum Breach {
     Filter,
     #[error("the deliver subject is not one of the user's inboxes")]
     DeliverSubject,
-    #[error("a watcher cannot have this value of {0}")]
+    #[error("the user's consumer cannot have this value of {0}")]
     Setting(&'static str),
 }
 
@@ -184,14 +184,21 @@ fn check_request(
         Verb::ConsumerCreate | Verb::ConsumerDurableCreate => {
             let body: CreateRequest =
                 json::parse_tolerantly(payload?).map_err(|_| Breach::Malformed)?;
-            check_watcher(permissions, &body.config)?;
-            let filters = Vec::from_iter(body.config.filters());
+            let config = &body.config;
+            check_destinations(permissions, config)?;
+            let filters = Vec::from_iter(config.filters());
             check_filters(permissions, request, &filters)?;
+            let has_one_name = config.name.is_empty() || config.name == request.consumer;
+            if has_one_name && equivalents::may_manage(permissions, request) {
+                return Ok(Reach::Named);
+            }
+            check_watcher(config)?;
             Ok(Reach::OwnConsumers)
         }
         // A consumer's info has its deliver subject, which may be another user's inbox.
         Verb::ConsumerInfo | Verb::ConsumerDelete
-            if !permissions.names_last_token(envelope.subject) =>
+            if !permissions.names_last_token(envelope.subject)
+                && !equivalents::may_manage(permissions, request) =>
         {
             payload.map(|_| Reach::OwnConsumers)
         }
@@ -210,25 +217,35 @@ fn check_request(
     }
 }
 
-/// A confined user creates only watchers: consumers that deliver to the user, hold no messages, and end with it.
-fn check_watcher(permissions: &Permissions, config: &ConsumerConfig) -> Result<(), Breach> {
+/// A confined user's consumers deliver only to the user.
+fn check_destinations(permissions: &Permissions, config: &ConsumerConfig) -> Result<(), Breach> {
     if config.is_push() && !is_own_inbox(permissions, config.deliver_subject.as_bytes()) {
         return Err(Breach::DeliverSubject);
     }
+    let is_extension = |key: &String| key.starts_with(keys::WEIR_PREFIX);
+    check_settings(&[
+        ("direct", config.direct),
+        ("sourcing", config.sourcing),
+        ("metadata", config.metadata.keys().any(is_extension)),
+    ])
+}
+
+/// A watcher holds no messages, and ends with its user.
+fn check_watcher(config: &ConsumerConfig) -> Result<(), Breach> {
     let expires = (0..=INACTIVE_THRESHOLD_NS_MAX).contains(&config.inactive_threshold_ns);
     let is_paused = config.pause_until.is_some_and(|until| !until.is_unset());
-    let is_extension = |key: &String| key.starts_with(keys::WEIR_PREFIX);
-    let settings = [
+    check_settings(&[
         ("durable_name", config.is_durable()),
         ("inactive_threshold", !expires),
         ("pause_until", is_paused),
         ("ack_policy", config.ack_policy != AckPolicy::None),
-        ("direct", config.direct),
-        ("sourcing", config.sourcing),
-        ("metadata", config.metadata.keys().any(is_extension)),
-    ];
-    match settings.into_iter().find(|(_, is_refused)| *is_refused) {
-        Some((name, _)) => Err(Breach::Setting(name)),
+    ])
+}
+
+/// Each setting comes with whether it is refused.
+fn check_settings(settings: &[(&'static str, bool)]) -> Result<(), Breach> {
+    match settings.iter().find(|(_, is_refused)| *is_refused) {
+        Some(&(name, _)) => Err(Breach::Setting(name)),
         None => Ok(()),
     }
 }

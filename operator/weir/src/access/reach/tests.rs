@@ -279,3 +279,16 @@ fn a_confined_responder_gains_nothing_from_its_own_requests() {
     assert_eq!(subjects(&reach.publish), ["price"]);
     assert!(reach.streams.is_empty());
 }
+
+#[test]
+fn a_user_with_grants_manages_the_consumers_that_its_permissions_allow() {
+    let reach = granted(
+        json!({}),
+        json!({"publish": {"allow": ["$JS.API.CONSUMER.>"]}}),
+    );
+    let orders = &reach.streams["ORDERS"];
+    assert!(orders.operations.contains(&"create consumers"));
+    for operation in ["update", "delete"] {
+        assert!(orders.consumers["shipping"].contains(&operation));
+    }
+}

@@ -45,6 +45,13 @@ pub(super) fn may_watch(permissions: &Permissions, request: &ApiRequest<'_>, fil
     may_call(permissions, request, &call)
 }
 
+/// Whether the user may create the request's consumer as a durable one. No grant implies that, so its permissions do.
+pub(super) fn may_manage(permissions: &Permissions, request: &ApiRequest<'_>) -> bool {
+    let (stream, consumer) = (request.stream, request.consumer);
+    let call = format!("CONSUMER.DURABLE.CREATE.{stream}.{consumer}");
+    may_call(permissions, request, &call)
+}
+
 fn is_allowed_watch(permissions: &Permissions, request: &ApiRequest<'_>, payload: &[u8]) -> bool {
     let Ok(CreateRequest { config, .. }) = json::parse_tolerantly(payload) else {
         return false;

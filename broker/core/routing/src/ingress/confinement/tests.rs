@@ -172,6 +172,37 @@ fn a_consumer_is_a_watcher() {
 }
 
 #[test]
+fn a_user_manages_the_durable_consumers_that_its_permissions_allow() {
+    let mut rules = user("own.*", &[]).rules().unwrap().clone();
+    let allow = rules.publish.allow.as_mut().unwrap();
+    allow.push("$JS.API.CONSUMER.DURABLE.CREATE.KV_b.d".to_owned());
+    let permissions = Permissions::new(rules);
+    let create = |name: &str, mut changes: Value| {
+        changes["durable_name"] = json!(name);
+        changes["ack_policy"] = json!("explicit");
+        let subject = format!("{CREATE}.{name}");
+        check_parts(&permissions, envelope(&subject, &watcher(changes)))
+    };
+    assert_eq!(create("d", json!({"name": "d"})), Ok(Reach::Named));
+    let dead_letters = json!({"metadata": {"weir.dev/dead-letter-stream": "D"}});
+    for (name, changes, breach) in [
+        ("e", json!({}), Breach::Setting("durable_name")),
+        ("d", json!({"name": "e"}), Breach::Setting("durable_name")),
+        ("d", json!({"deliver_subject": "a"}), Breach::DeliverSubject),
+        ("d", json!({"filter_subject": ">"}), Breach::Filter),
+        ("d", dead_letters, Breach::Setting("metadata")),
+    ] {
+        assert_eq!(create(name, changes), Err(breach));
+    }
+    for call in ["INFO", "DELETE"] {
+        for (name, reach) in [("d", Reach::Named), ("e", Reach::OwnConsumers)] {
+            let subject = format!("$JS.API.CONSUMER.{call}.KV_b.{name}");
+            assert_eq!(check_parts(&permissions, envelope(&subject, "")), Ok(reach));
+        }
+    }
+}
+
+#[test]
 fn a_body_is_read_as_the_api_reads_it() {
     let own = r#""filter_subject": "$KV.b.own.a""#;
     for (fields, breach) in [
