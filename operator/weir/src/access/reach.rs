@@ -2,6 +2,8 @@
 //!
 //! Where the result cannot be exact, it is too wide. Permissions are checked after mappings, so those add nothing.
 
+mod copies;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::Document;
@@ -176,14 +178,15 @@ pub fn of(login: &Login, account: &AccountClaims, inventory: &Inventory) -> Reac
     for (name, stream) in &inventory.streams {
         streams.insert(name.clone(), analysis.stream(name, stream));
     }
-    while follow_copies(inventory, &mut streams) {}
+    let mut publish = analysis.publish(">");
+    copies::follow(inventory, &mut streams, &mut publish);
     streams.retain(|_, reach| !reach.is_empty());
     for reach in streams.values_mut() {
         reach.name_keys();
     }
     let imports = inventory.imports.iter().map(|it| analysis.import(it));
     Reach {
-        publish: analysis.publish(">"),
+        publish,
         subscribe: analysis.subscribe(">"),
         streams,
         imports: imports.filter(|it| !it.reach.is_empty()).collect(),
@@ -325,15 +328,16 @@ impl<'a> Analysis<'a> {
             }
         }
         let describes = self.may_call(&format!("STREAM.INFO.{name}"));
+        let rolls_up = config.allow_rollup_hdrs && !reach.write.is_empty();
         let operations = if self.is_confined {
             let watches = !self.watched(name).is_empty();
             vec![
+                (rolls_up, "purge the subjects that it writes"),
                 (describes && watches, "list the subjects that it may watch"),
                 (watches, "create watchers"),
                 (self.manages(name, "*"), "create consumers"),
             ]
         } else {
-            let rolls_up = config.allow_rollup_hdrs && !reach.write.is_empty();
             vec![
                 (rolls_up, "purge by a rollup header"),
                 (describes, "list subjects"),
@@ -408,20 +412,8 @@ impl<'a> Analysis<'a> {
         reach.read.add(fetched, Some("direct get"));
         let watched = within(&config.subjects, |filter| self.rights.subscribe(filter));
         reach.watch.add(watched, None);
-        if let Some(republish) = &config.republish {
-            // The destination's functions can produce any tokens.
-            let fixed = republish.dest.split('.');
-            let fixed =
-                fixed.take_while(|token| !token.contains(['{', '*', '>']) && !is_reference(token));
-            let fixed = Vec::from_iter(fixed);
-            let open = Vec::from_iter(fixed.iter().copied().chain([">"])).join(".");
-            let filter = match fixed.join(".") == republish.dest {
-                true => &republish.dest,
-                false => &open,
-            };
-            if !self.rights.subscribe(filter).is_empty() {
-                reach.watch.add_all(Some("republished messages"));
-            }
+        if copies::republished(config).is_some_and(|to| !self.rights.subscribe(&to).is_empty()) {
+            reach.watch.add_all(Some("republished messages"));
         }
         let sees_messages = !reach.read.is_empty() || !reach.watch.is_empty();
         if self.schedules_freely(config) && !reach.write.is_empty() && sees_messages {
@@ -596,33 +588,6 @@ fn within(subjects: &[String], permitted: impl Fn(&str) -> Scope) -> Scope {
         true => Scope::all(),
         false => scope,
     }
-}
-
-/// Extends reads from mirrors and sources to their origins, and writes the other way. Returns whether anything was added.
-fn follow_copies(inventory: &Inventory, streams: &mut BTreeMap<String, StreamReach>) -> bool {
-    let mut has_grown = false;
-    for (name, stream) in &inventory.streams {
-        let origins = stream.config.sources.iter().chain(&stream.config.mirror);
-        for origin in origins.filter(|origin| client::is_local(origin)) {
-            let copied = match origin.filter_subject.is_empty() {
-                true => Scope::all(),
-                false => Scope::of([origin.filter_subject.clone()]),
-            };
-            let is_read = streams.get(name).is_some_and(|it| !it.read.is_empty());
-            let Some(reach) = streams.get_mut(&origin.name) else {
-                continue;
-            };
-            let is_written = !reach.write.is_empty();
-            if is_read {
-                has_grown |= reach.read.add(copied, Some(&format!("its copy in {name}")));
-            }
-            if is_written && let Some(copy) = streams.get_mut(name) {
-                let via = format!("its origin {}", origin.name);
-                has_grown |= copy.write.add(Scope::all(), Some(&via));
-            }
-        }
-    }
-    has_grown
 }
 
 /// Whether a token such as `$1` stands for a wildcard of another subject.

@@ -226,7 +226,7 @@ fn a_user_with_grants_reaches_exactly_what_they_name() {
     let orders = &reach.streams["ORDERS"];
     assert_eq!(subjects(&orders.write), ["orders.web.*"]);
     assert_eq!(subjects(&orders.read), ["orders.placed"]);
-    assert!(orders.operations.is_empty(), "{orders:?}");
+    assert_eq!(orders.operations, ["purge the subjects that it writes"]);
     assert_eq!(
         json!(orders.consumers),
         json!({"shipping": ["receive", "acknowledge"]})
@@ -236,7 +236,11 @@ fn a_user_with_grants_reaches_exactly_what_they_name() {
     assert_eq!(subjects(&bucket.read), ["flags.*"]);
     assert_eq!(
         bucket.operations,
-        ["list the subjects that it may watch", "create watchers"]
+        [
+            "purge the subjects that it writes",
+            "list the subjects that it may watch",
+            "create watchers"
+        ]
     );
     assert!(bucket.consumers.is_empty(), "{bucket:?}");
     assert_eq!(reach.replies.prefix.as_deref(), Some("_INBOX_user._web"));
@@ -264,7 +268,7 @@ fn a_key_that_is_denied_to_a_user_with_grants_stays_closed() {
         json!(bucket.read),
         json!([{"subjects": ["flags.*"], "except": ["flags.root"], "via": "direct get"}])
     );
-    assert!(bucket.operations.is_empty(), "{bucket:?}");
+    assert_eq!(bucket.operations, ["purge the subjects that it writes"]);
 }
 
 #[test]
@@ -290,5 +294,42 @@ fn a_user_with_grants_manages_the_consumers_that_its_permissions_allow() {
     assert!(orders.operations.contains(&"create consumers"));
     for operation in ["update", "delete"] {
         assert!(orders.consumers["shipping"].contains(&operation));
+    }
+}
+
+#[test]
+fn every_way_in_which_a_stream_is_copied_extends_reads_and_writes() {
+    let dead_letters =
+        json!({"ack_policy": "explicit", "metadata": {"weir.dev/dead-letter-stream": "LOG"}});
+    for (republish, consumer) in [
+        (json!({"dest": "log.{{wildcard(1)}}"}), json!({})),
+        (Value::Null, json!({"deliver_subject": "log.orders"})),
+        (Value::Null, dead_letters),
+    ] {
+        let mut inventory = shop();
+        let log = Stream {
+            config: json!({"name": "LOG", "subjects": ["log.*"]}).into(),
+            ..Stream::default()
+        };
+        inventory.streams.insert("LOG".to_owned(), log);
+        let orders = inventory.streams.get_mut("ORDERS").unwrap();
+        orders.config =
+            json!({"name": "ORDERS", "subjects": ["orders.*"], "republish": republish}).into();
+        orders
+            .consumers
+            .insert("copier".to_owned(), consumer.into());
+        let reach_of = |allowed: &str| {
+            let rules =
+                json!({"publish": {"allow": [allowed]}, "subscribe": {"allow": ["_INBOX.>"]}});
+            reach_with(rules, &inventory)
+        };
+        let reader = reach_of("$JS.API.DIRECT.GET.LOG");
+        assert_eq!(subjects(&reader.streams["ORDERS"].read), [">"]);
+        let writer = reach_of("orders.placed");
+        assert_eq!(subjects(&writer.streams["LOG"].write), [">"]);
+        assert_eq!(
+            subjects(&writer.publish).contains(&"log.>"),
+            !republish.is_null()
+        );
     }
 }
