@@ -321,8 +321,8 @@ mod tests {
         let mut changes = Changes::default();
         changes.add(Change::of(&stream, false));
         for (spec, expected) in [
-            ("accountRef: {name: a}, grants: {}", true),
-            ("accountRef: {name: b}, grants: {}", false),
+            ("accountRef: {name: a}\ngrants: {}", true),
+            ("accountRef: {name: b}\ngrants: {}", false),
             ("accountRef: {name: a}", false),
         ] {
             let user: User = serde_json::from_value(document("User", "web", spec)).unwrap();
