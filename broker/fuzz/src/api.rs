@@ -22,7 +22,7 @@ pub fn check(input: &[u8]) {
 }
 
 fn check_bodies(input: &[u8]) {
-    json::says_nothing(input);
+    json::is_blank(input);
     json::parse::<api::StepDownRequest>(input).ok();
     json::parse::<api::PeerRequest>(input).ok();
     json::parse::<api::EvacuateRequest>(input).ok();

@@ -82,7 +82,7 @@ pub fn is_structured(text: &[u8]) -> bool {
 }
 
 /// Whether a request is empty: no bytes, white space, `null` or `{}`.
-pub fn says_nothing(text: &[u8]) -> bool {
+pub fn is_blank(text: &[u8]) -> bool {
     let text = text.trim_ascii();
     match text {
         b"" | b"null" => true,
@@ -260,10 +260,10 @@ mod tests {
     #[test]
     fn a_request_can_say_nothing_in_several_ways() {
         for text in ["", " ", "null", "{}", " { }\n"] {
-            assert!(says_nothing(text.as_bytes()), "{text:?}");
+            assert!(is_blank(text.as_bytes()), "{text:?}");
         }
         for text in ["{", "[]", "{{}", "nul", r#"{"count":1}"#] {
-            assert!(!says_nothing(text.as_bytes()), "{text:?}");
+            assert!(!is_blank(text.as_bytes()), "{text:?}");
         }
     }
 

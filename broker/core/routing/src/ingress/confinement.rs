@@ -210,7 +210,7 @@ fn check_request(
             }
             Ok(Reach::Named)
         }
-        Verb::DirectGet if !request.rest.is_empty() && !json::says_nothing(payload?) => {
+        Verb::DirectGet if !request.rest.is_empty() && !json::is_blank(payload?) => {
             Err(Breach::GetBody)
         }
         _ => Ok(Reach::Named),

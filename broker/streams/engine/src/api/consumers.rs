@@ -130,7 +130,7 @@ impl ConsumerRequests {
 
     pub(crate) fn info(&self, local: &LocalStream, job: &Job, request: &ApiRequest<'_>) -> Handled {
         owners::check(&local.replica, job, request.consumer)?;
-        if !jetstream::json::says_nothing(&job.payload) {
+        if !jetstream::json::is_blank(&job.payload) {
             return self.info_with_unacked(local, job, request.consumer);
         }
         let info = self.infos.consumer_info(local, request.consumer);
@@ -166,7 +166,7 @@ impl ConsumerRequests {
         job: &Job,
         request: &ApiRequest<'_>,
     ) -> Handled {
-        let body = match jetstream::json::says_nothing(&job.payload) {
+        let body = match jetstream::json::is_blank(&job.payload) {
             true => ResetRequest::default(),
             false => job.read(jetstream::json::parse_document)?,
         };
@@ -435,7 +435,7 @@ pub(crate) async fn delete(
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Handled {
-    if !jetstream::json::says_nothing(&job.payload) {
+    if !jetstream::json::is_blank(&job.payload) {
         return Err(ApiError::NOT_EMPTY_REQUEST.into());
     }
     let name = request.consumer.to_owned();

@@ -32,7 +32,7 @@ pub(crate) async fn delete(
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Handled {
-    if !jetstream::json::says_nothing(&job.payload) {
+    if !jetstream::json::is_blank(&job.payload) {
         return Err(ApiError::NOT_EMPTY_REQUEST.into());
     }
     let (account, name) = (job.account.clone(), request.stream.to_owned());

@@ -149,7 +149,7 @@ pub(crate) async fn delete(replica: &Replica, job: &Job) -> Handled {
 
 /// Parses the body of a request that must not be empty.
 pub(super) fn stated<T: DeserializeOwned>(job: &Job) -> Result<T, ApiError> {
-    match jetstream::json::says_nothing(&job.payload) {
+    match jetstream::json::is_blank(&job.payload) {
         true => Err(ApiError::BAD_REQUEST),
         false => job.read(jetstream::json::parse),
     }

@@ -12,7 +12,7 @@ use super::{Job, consumers, messages};
 /// the missing stream.
 pub(super) fn error(env: &Env, job: &Job, request: &ApiRequest<'_>) -> ApiError {
     use Verb::*;
-    let is_empty = jetstream::json::says_nothing(&job.payload);
+    let is_empty = jetstream::json::is_blank(&job.payload);
     let malformed = match request.verb {
         ConsumerCreate | ConsumerDurableCreate => consumers::read_create(job, request).err(),
         ConsumerNames | ConsumerList => job.read_if_any::<ListRequest>().err(),

@@ -106,7 +106,7 @@ impl ServerRequests {
             return Outcome::Silent;
         };
         let error = match job.read(jetstream::json::parse) {
-            _ if jetstream::json::says_nothing(&job.payload) => ApiError::BAD_REQUEST,
+            _ if jetstream::json::is_blank(&job.payload) => ApiError::BAD_REQUEST,
             Ok(request) => rescue::handle(&self.env, &self.servers, &group, request).await,
             Err(error) => error,
         };
