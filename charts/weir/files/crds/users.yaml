@@ -434,6 +434,8 @@ spec:
               rule: self.authMethod == 'Password' || !has(self.secretTemplate) || !has(self.secretTemplate.extraKeys) || self.secretTemplate.extraKeys.all(extra, !(extra.from in ['username', 'password']))
             - message: a Secret's type is immutable; also change secretTemplate.name so that a new Secret is created
               rule: '(has(self.secretTemplate) && has(self.secretTemplate.type) ? self.secretTemplate.type : ''Opaque'') == (has(oldSelf.secretTemplate) && has(oldSelf.secretTemplate.type) ? oldSelf.secretTemplate.type : ''Opaque'') || (has(self.secretTemplate) && has(self.secretTemplate.name) ? self.secretTemplate.name : '''') != (has(oldSelf.secretTemplate) && has(oldSelf.secretTemplate.name) ? oldSelf.secretTemplate.name : '''')'
+            - message: 'removing grants would lift the user''s restrictions; write grants: {} to grant nothing, or set both permissions.publish.allow and permissions.subscribe.allow, with [">"] for everything'
+              rule: '!has(oldSelf.grants) || has(self.grants) || (has(self.permissions) && has(self.permissions.publish) && has(self.permissions.publish.allow) && has(self.permissions.subscribe) && has(self.permissions.subscribe.allow))'
           status:
             default:
               observedGeneration: -1
@@ -1035,6 +1037,8 @@ spec:
               rule: self.authMethod == 'Password' || !has(self.secretTemplate) || !has(self.secretTemplate.extraKeys) || self.secretTemplate.extraKeys.all(extra, !(extra.from in ['username', 'password']))
             - message: a Secret's type is immutable; also change secretTemplate.name so that a new Secret is created
               rule: '(has(self.secretTemplate) && has(self.secretTemplate.type) ? self.secretTemplate.type : ''Opaque'') == (has(oldSelf.secretTemplate) && has(oldSelf.secretTemplate.type) ? oldSelf.secretTemplate.type : ''Opaque'') || (has(self.secretTemplate) && has(self.secretTemplate.name) ? self.secretTemplate.name : '''') != (has(oldSelf.secretTemplate) && has(oldSelf.secretTemplate.name) ? oldSelf.secretTemplate.name : '''')'
+            - message: 'removing grants would lift the user''s restrictions; write grants: {} to grant nothing, or set both permissions.publish.allow and permissions.subscribe.allow, with [">"] for everything'
+              rule: '!has(oldSelf.grants) || has(self.grants) || (has(self.permissions) && has(self.permissions.publish) && has(self.permissions.publish.allow) && has(self.permissions.subscribe) && has(self.permissions.subscribe.allow))'
           status:
             default:
               observedGeneration: -1
