@@ -4,11 +4,10 @@
 //! The server that imported the request subscribes to it, and forwards the response to the requester's reply subject.
 
 use std::{
-    sync::{Arc, Weak, atomic::Ordering},
+    sync::{Arc, Weak},
     time::Instant,
 };
 
-use subject::Matches;
 use wire::{Field, headers};
 
 use super::{NoTrace, latency::Outcome};
@@ -126,7 +125,7 @@ impl Handler for Listener {
             .lock()
             .take(token, response.body.is_empty())
         else {
-            return;
+            return report_if_delivery(response);
         };
         // A response with a reply subject is itself a request, in the other direction.
         let back = match response.reply {
@@ -181,7 +180,7 @@ impl Handler for Listener {
         let matches = expected.account.matches(&subject);
         if !deliver::deliver(&message, &matches, NoTrace) {
             self.responses.forget(token);
-            report_if_refused(response, &matches);
+            report_if_delivery(response);
         }
         if let Some(measure) = &expected.measure {
             measure.report(Outcome::Responded(response.origin));
@@ -207,10 +206,10 @@ impl Listener {
     }
 }
 
-/// Reports a consumer's delivery that the requester may not receive, in the exporting account.
-fn report_if_refused(response: &Delivery<'_>, requesters: &Matches<Sub>) {
-    let has_refused = |sub: &Sub| sub.has_refused.load(Ordering::Relaxed);
-    if response.reply.starts_with(reserved::ACK) && requesters.plain().any(has_refused) {
+/// Lets a consumer take back a delivery that has reached no requester. A leader on another server cannot notice that
+/// by itself, because it sees interest in all reply subjects of the exporting account.
+fn report_if_delivery(response: &Delivery<'_>) {
+    if response.reply.starts_with(reserved::ACK) {
         let exporter = response.account;
         exporter.report_refusal(response.reply, response.routed);
     }
