@@ -111,6 +111,7 @@ pub struct Delivery {
     dead_letters: dead_letters::Copying,
     mode: Mode,
     series: Option<refusals::Series>,
+    refused_run: Option<refusals::RefusedRun>,
     pace: Pace,
     /// `None` unless the consumer has a delivery rate.
     throttle: Option<Box<Throttle>>,
@@ -155,6 +156,7 @@ impl Delivery {
             dead_letters: dead_letters::Copying::default(),
             mode,
             series: None,
+            refused_run: None,
             pace: Pace::new(&config, max_message_bytes, source.last_seq()),
             throttle: None,
             sample_credit: 0,

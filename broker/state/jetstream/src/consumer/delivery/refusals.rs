@@ -14,6 +14,12 @@ pub(super) struct Series {
     first: AckToken,
 }
 
+/// The latest refusals, as far back as no other delivery lies between them.
+pub(super) struct RefusedRun {
+    first_stream_seq: u64,
+    last_consumer_seq: u64,
+}
+
 impl Delivery {
     /// Starts a new series, unless this delivery continues the current one.
     #[inline]
@@ -50,8 +56,9 @@ impl Delivery {
                 let was_sent = |series: Series| {
                     (series.first.stream_seq..next_seq).contains(&token.stream_seq)
                 };
+                let first_stream_seq = self.extend_refused_run(token);
                 if series.is_some_and(was_sent) {
-                    self.reset(now_ns, token.stream_seq, source);
+                    self.reset(now_ns, first_stream_seq, source);
                 }
             }
             AckPolicy::Explicit | AckPolicy::All => {
@@ -60,6 +67,19 @@ impl Delivery {
             // The reader resets the consumer.
             AckPolicy::FlowControl => {}
         }
+    }
+
+    /// Returns the first message of the run. Several pulls of one receiver take turns, so it can span their subjects.
+    fn extend_refused_run(&mut self, token: &AckToken) -> u64 {
+        let earlier = self.refused_run.take();
+        let first_stream_seq = earlier
+            .filter(|run| run.last_consumer_seq.checked_add(1) == Some(token.consumer_seq))
+            .map_or(token.stream_seq, |run| run.first_stream_seq);
+        self.refused_run = Some(RefusedRun {
+            first_stream_seq,
+            last_consumer_seq: token.consumer_seq,
+        });
+        first_stream_seq
     }
 
     fn queue_refused(&mut self, now_ns: i64, to: &[u8], token: &AckToken, includes_later: bool) {

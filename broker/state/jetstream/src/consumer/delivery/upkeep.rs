@@ -86,6 +86,7 @@ impl Delivery {
             Mode::Pull(pulls) => pulls.has_changed = true,
         }
         self.series = None;
+        self.refused_run = None;
         self.last_delivered_ns = None;
         self.last_acked_ns = None;
         let (scheduler, mut cx) = self.scheduling(source);

@@ -65,6 +65,17 @@ fn the_messages_of_other_receivers_are_not_repeated() {
 }
 
 #[test]
+fn consecutive_refusals_of_several_pulls_are_all_taken_back() {
+    let mut bench = Bench::new(without_acks(), 3);
+    for to in ["x", "y", "z"] {
+        assert_eq!(bench.pull("1", to).len(), 1);
+    }
+    refuse(&mut bench, "y", 2);
+    refuse(&mut bench, "z", 3);
+    assert_eq!(bench.num_pending(), 2);
+}
+
+#[test]
 fn a_refusal_reaches_only_what_was_sent_to_its_subject() {
     let mut bench = Bench::new(without_acks(), 2);
     assert_eq!(bench.pull("1", "x").len(), 1);
