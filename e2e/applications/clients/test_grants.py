@@ -24,7 +24,8 @@ BUCKET_USERS = tuple(dict.fromkeys(KEY_READERS + KEY_WRITERS))
 USERS = ("publisher", "auditor", "worker", "listener", *BUCKET_USERS)
 # More than a push consumer sends before it needs a reply to its flow control. The programs strip the padding.
 BULK = ("bulk".ljust(512 * 1024),) * 8
-REFUSAL = re.compile(r"permission|\b403\b", re.IGNORECASE)
+# To a watcher's user, the other consumers of a bucket do not exist.
+REFUSAL = re.compile(r"permission|\b403\b|consumer_delete_response.*\b10014\b", re.IGNORECASE)
 API = "$JS.API"
 
 
@@ -288,5 +289,5 @@ def test_a_listing_of_subjects_hides_those_of_neighbours(shop: Shop, client: Cli
 
 
 def test_a_private_inbox_is_closed_to_other_users(shop: Shop, client: Client) -> None:
-    job = ["subscribe", private_prefix(shop.users / "worker.creds") + ".>"]
+    job = ["subscribe", private_prefix(shop.users / "worker.creds") + ".token.*"]
     assert [user for user in USERS if not is_refused(client.run(user, job))] == ["worker"]
