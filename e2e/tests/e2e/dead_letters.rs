@@ -349,7 +349,8 @@ async fn bad_settings_and_changes_that_would_lose_dead_letters_are_refused() {
             "{refusal}"
         );
     }
-    rig.ok(create, consumer(json!({"metadata": {}}))).await;
+    rig.ok(create, consumer(json!({"metadata": {TARGET_KEY: ""}})))
+        .await;
     let info = rig.ok("CONSUMER.INFO.JOBS.c", json!({})).await;
     assert_eq!(
         (&info["num_ack_pending"], &info["dead_letter"]),

@@ -3,6 +3,12 @@
 /// The prefix of the keys that only servers write.
 pub const SERVER_PREFIX: &str = "_nats.";
 pub const WEIR_PREFIX: &str = "weir.dev/";
+pub const ARCHIVE_PREFIX: &str = "weir.archive.";
+
+/// Whether a key is one of Weir's. Such a key keeps its value if a request omits it, and an empty value removes it.
+pub fn is_weir(key: &str) -> bool {
+    key.starts_with(WEIR_PREFIX) || key.starts_with(ARCHIVE_PREFIX)
+}
 
 /// The resource that manages a stream or consumer.
 pub const OWNER: &str = "weir.dev/owner";

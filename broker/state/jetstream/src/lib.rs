@@ -22,6 +22,7 @@ pub mod lineage;
 pub mod read;
 pub mod registry;
 pub mod schedule;
+pub mod settings;
 pub mod snapshot;
 pub mod spread;
 pub mod staging;

@@ -19,7 +19,7 @@ use jetstream::config::{
     ConsumerLimits, Context, Limits, is_same_config, validate_create, validate_update,
 };
 use jetstream::consumer::config::check_consumers;
-use jetstream::{ApiError, StreamConfig, level};
+use jetstream::{ApiError, StreamConfig, level, settings};
 use replicas::archive::{check_after, reads_content};
 use replicas::env::{Env, StorageEnv};
 use replicas::meta::allowance::replicas_of;
@@ -140,19 +140,22 @@ impl StreamChanges {
 
     /// Returns the creation time if the stream exists already, or is being created. Otherwise the request ends here.
     fn propose_unless_exists(&self, job: &Job, request: &ApiRequest<'_>) -> Result<i64, Outcome> {
-        let (config, pedantic) = checked_config(&self.meta, job, request)?;
-        admission::check_tier(&self.accounts, &job.account, &config)?;
+        let requested = Requested::read(&self.meta, job, request)?;
+        let pedantic = requested.pedantic;
+        admission::check_tier(&self.accounts, &job.account, &requested.config)?;
         let mut plan = self.meta.plan();
+        let existing = plan.stream(&job.account, request.stream);
+        let config = requested.merged_with(existing.as_ref());
         let context = self.context(&plan, &job.account, &config, pedantic);
         let validated = validate_create(&config, &context);
         // A standalone nats-server reports the account's quota before its limit for one stream.
         if !self.env.is_clustered() && validated == Err(ApiError::STREAM_MAX_STREAM_BYTES_EXCEEDED)
         {
-            let old = plan.stream(&job.account, &config.name).map(|it| it.config);
-            self.admit(&plan, &job.account, &config, old.as_ref())?;
+            let old = existing.as_ref().map(|it| &it.config);
+            self.admit(&plan, &job.account, &config, old)?;
         }
         let config = validated?;
-        if let Some(existing) = plan.stream(&job.account, &config.name) {
+        if let Some(existing) = existing {
             return match is_same_config(&existing.config, &config) {
                 true => Ok(existing.created_ns),
                 false => Err(ApiError::STREAM_NAME_EXIST.into()),
@@ -199,9 +202,10 @@ impl StreamChanges {
         request: &ApiRequest<'_>,
         known: &Known,
     ) -> Result<Update, ApiError> {
-        let (config, pedantic) = checked_config(&self.meta, job, request)?;
+        let requested = Requested::read(&self.meta, job, request)?;
+        let pedantic = requested.pedantic;
         let mut plan = self.meta.plan();
-        let old = plan.stream(&job.account, &config.name);
+        let old = plan.stream(&job.account, request.stream);
         let old = old.ok_or(ApiError::STREAM_NOT_FOUND)?;
         if let Some(reason) = self.registry.offline.unsupported(&self.meta, &old.key()) {
             return Err(ApiError::stream_offline_reason(reason));
@@ -212,6 +216,7 @@ impl StreamChanges {
         if offline::is_absent(&self.servers, &old) {
             return Err(ApiError::STREAM_OFFLINE);
         }
+        let config = requested.merged_with(Some(&old));
         let context = self.context(&plan, &job.account, &config, pedantic);
         let config = validate_update(&old.config, &config, &context)?;
         let before = Some(&old.config);
@@ -410,17 +415,36 @@ pub(crate) async fn committed(commit: Result<Commit, ProposeError>) -> Result<()
     is_applied.then_some(()).ok_or(ApiError::CLUSTER_NOT_AVAIL)
 }
 
-pub(crate) fn checked_config(
-    meta: &MetaGroup,
-    job: &Job,
-    request: &ApiRequest<'_>,
-) -> Result<(StreamConfig, bool), ApiError> {
-    let mut body = job.read_config()?;
-    level::forget_all(&mut body.config.metadata);
-    if body.config.name != request.stream {
-        return Err(ApiError::STREAM_MISMATCH);
+/// The body of a create or update request. Other modules get its configuration only together with the stored settings.
+pub(super) struct Requested {
+    config: StreamConfig,
+    pub(super) pedantic: bool,
+}
+
+impl Requested {
+    pub(super) fn read(
+        meta: &MetaGroup,
+        job: &Job,
+        request: &ApiRequest<'_>,
+    ) -> Result<Requested, ApiError> {
+        let mut body = job.read_config()?;
+        level::forget_all(&mut body.config.metadata);
+        if body.config.name != request.stream {
+            return Err(ApiError::STREAM_MISMATCH);
+        }
+        let stored = || Some(meta.stream(&job.account, request.stream)?.config);
+        lists::check_stream(&body.config, stored)?;
+        Ok(Requested {
+            config: body.config,
+            pedantic: body.pedantic,
+        })
     }
-    let stored = || Some(meta.stream(&job.account, request.stream)?.config);
-    lists::check_stream(&body.config, stored)?;
-    Ok((body.config, body.pedantic))
+
+    /// The configuration with the settings of the existing stream that the request omits.
+    pub(super) fn merged_with(self, existing: Option<&Assignment>) -> StreamConfig {
+        let mut config = self.config;
+        let stored = existing.map(|it| &it.config.metadata);
+        config.metadata = settings::merge(stored, config.metadata);
+        config
+    }
 }

@@ -15,7 +15,7 @@ use jetstream::command::Action;
 use jetstream::consumer::{ConsumerConfig, CreateLimits, StreamFacts, config as rules};
 use jetstream::dead_letter::refusal;
 use jetstream::stream::config_memory;
-use jetstream::{ApiError, level};
+use jetstream::{ApiError, level, settings};
 use replicas::bus::Outgoing;
 use replicas::env::Env;
 use replicas::leader::{ConsumerLock, LocalStream};
@@ -64,11 +64,12 @@ impl ConsumerRequests {
         if readers::is_local(&self.env, &self.meta, &local.replica, job, &body.config) {
             body.config.set_local_reader();
         }
-        dead_letters::check_config(local, &body.config).await?;
         let lock = ConsumerLock::acquire(local, &body.config.name)
             .await
             .ok_or(Outcome::Leaderless)?;
         owners::claim(&local.replica, job, &mut body.config)?;
+        merge_settings(&local.replica, &mut body.config);
+        dead_letters::check_config(local, &body.config).await?;
         let (replica, name) = (&local.replica, body.config.name.clone());
         match prepare(&self.env, &self.accounts, replica, body, &lock)? {
             Prepared::Unchanged => advisory::consumer_still_paused(replica, &name),
@@ -245,6 +246,15 @@ fn parse_create(
     lists::check_consumer(&config, stored)?;
     config.adapt_to_origin(replica.config().retention, &chosen_name(&env.random));
     Ok(CreateRequest { config, ..body })
+}
+
+/// Adds the settings of the existing consumer that the request omits. Needs the consumer's lock.
+fn merge_settings(replica: &Replica, config: &mut ConsumerConfig) {
+    let requested = std::mem::take(&mut config.metadata);
+    config.metadata = replica.read(|machine| {
+        let existing = machine.consumers().get(&config.name);
+        settings::merge(existing.map(|it| &it.config.metadata), requested)
+    });
 }
 
 fn prepare(

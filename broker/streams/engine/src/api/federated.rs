@@ -198,7 +198,10 @@ pub(super) fn requested_config(
     request: &ApiRequest<'_>,
 ) -> Option<(StreamConfig, bool)> {
     if request.verb != Verb::StreamRestore {
-        return changes::checked_config(meta, job, request).ok();
+        let requested = changes::Requested::read(meta, job, request).ok()?;
+        let pedantic = requested.pedantic;
+        let existing = meta.plan().stream(&job.account, request.stream);
+        return Some((requested.merged_with(existing.as_ref()), pedantic));
     }
     let RestoreRequest { mut config, .. } = job.read(jetstream::json::parse).ok()?;
     if config.name.is_empty() {
