@@ -15,6 +15,21 @@ pub const OWNER: &str = "weir.dev/owner";
 /// The hash of the configuration that the operator applied last.
 pub const APPLIED: &str = "weir.dev/applied";
 
+/// The policy of a stream or consumer.
+pub const POLICY: &str = "weir.dev/policy";
+/// The keys whose values come from the policy, separated by commas.
+pub const POLICY_KEYS: &str = "weir.dev/policy-keys";
+/// The keys that differ from what the policy specifies, then `: ` and the reason.
+pub const POLICY_ERROR: &str = "weir.dev/policy-error";
+/// The own values that the policy overrides, as a JSON object. Backups have it, but infos do not show it.
+pub const POLICY_OVERRIDDEN: &str = "weir.dev/policy-overridden";
+/// Only brokers write these keys. They are ignored in a request.
+pub const POLICY_RECORD: [&str; 4] = [POLICY, POLICY_KEYS, POLICY_ERROR, POLICY_OVERRIDDEN];
+/// If this is `true` in a policy, the stream or consumer cannot be deleted.
+pub const DENY_DELETE: &str = "weir.dev/deny-delete";
+/// If this is `true` in a policy, the stream cannot be purged.
+pub const DENY_PURGE: &str = "weir.dev/deny-purge";
+
 /// If this is `true`, a stream's replicas serve direct gets without contacting the leader.
 pub const STALE_READS: &str = "weir.dev/stale-reads";
 pub const MESSAGE_RATE: &str = "weir.dev/max-messages-per-second";

@@ -8,6 +8,7 @@ pub mod error;
 pub mod json;
 pub mod keys;
 pub mod level;
+pub mod policy;
 pub mod source;
 pub mod stream;
 
