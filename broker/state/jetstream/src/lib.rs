@@ -19,6 +19,7 @@ pub mod decimal;
 pub mod fast;
 pub mod invariant;
 pub mod lineage;
+pub mod policy;
 pub mod read;
 pub mod registry;
 pub mod schedule;

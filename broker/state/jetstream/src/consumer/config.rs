@@ -8,8 +8,8 @@ pub use defaults::{DEFAULT_ACK_WAIT_NS, DEFAULT_MAX_ACK_PENDING, DEFAULT_MAX_WAI
 pub use jetstream_api::consumer::config::*;
 pub use stream_limits::check_consumers;
 pub use validate::{
-    CreateLimits, StreamFacts, check_group, checked, validate_create, validate_restored,
-    validate_update,
+    CreateLimits, StreamFacts, check_group, check_settings, checked, validate_create,
+    validate_restored, validate_update,
 };
 pub(crate) use validate::{check_filters_unique, check_new_filters};
 

@@ -145,7 +145,7 @@ impl StreamChanges {
         admission::check_tier(&self.accounts, &job.account, &requested.config)?;
         let mut plan = self.meta.plan();
         let existing = plan.stream(&job.account, request.stream);
-        let config = requested.merged_with(existing.as_ref());
+        let config = requested.merged_with(existing.as_ref())?;
         let context = self.context(&plan, &job.account, &config, pedantic);
         let validated = validate_create(&config, &context);
         // A standalone nats-server reports the account's quota before its limit for one stream.
@@ -216,7 +216,7 @@ impl StreamChanges {
         if offline::is_absent(&self.servers, &old) {
             return Err(ApiError::STREAM_OFFLINE);
         }
-        let config = requested.merged_with(Some(&old));
+        let config = requested.merged_with(Some(&old))?;
         let context = self.context(&plan, &job.account, &config, pedantic);
         let config = validate_update(&old.config, &config, &context)?;
         let before = Some(&old.config);
@@ -441,10 +441,13 @@ impl Requested {
     }
 
     /// The configuration with the settings of the existing stream that the request omits.
-    pub(super) fn merged_with(self, existing: Option<&Assignment>) -> StreamConfig {
+    pub(super) fn merged_with(
+        self,
+        existing: Option<&Assignment>,
+    ) -> Result<StreamConfig, ApiError> {
         let mut config = self.config;
         let stored = existing.map(|it| &it.config.metadata);
-        config.metadata = settings::merge(stored, config.metadata);
-        config
+        config.metadata = settings::merge(stored, config.metadata)?;
+        Ok(config)
     }
 }

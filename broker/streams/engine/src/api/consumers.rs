@@ -68,7 +68,7 @@ impl ConsumerRequests {
             .await
             .ok_or(Outcome::Leaderless)?;
         owners::claim(&local.replica, job, &mut body.config)?;
-        merge_settings(&local.replica, &mut body.config);
+        merge_settings(&local.replica, &mut body.config)?;
         dead_letters::check_config(local, &body.config).await?;
         let (replica, name) = (&local.replica, body.config.name.clone());
         match prepare(&self.env, &self.accounts, replica, body, &lock)? {
@@ -249,12 +249,13 @@ fn parse_create(
 }
 
 /// Adds the settings of the existing consumer that the request omits. Needs the consumer's lock.
-fn merge_settings(replica: &Replica, config: &mut ConsumerConfig) {
+fn merge_settings(replica: &Replica, config: &mut ConsumerConfig) -> Result<(), ApiError> {
     let requested = std::mem::take(&mut config.metadata);
     config.metadata = replica.read(|machine| {
         let existing = machine.consumers().get(&config.name);
         settings::merge(existing.map(|it| &it.config.metadata), requested)
-    });
+    })?;
+    Ok(())
 }
 
 fn prepare(

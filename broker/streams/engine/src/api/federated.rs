@@ -201,7 +201,7 @@ pub(super) fn requested_config(
         let requested = changes::Requested::read(meta, job, request).ok()?;
         let pedantic = requested.pedantic;
         let existing = meta.plan().stream(&job.account, request.stream);
-        return Some((requested.merged_with(existing.as_ref()), pedantic));
+        return Some((requested.merged_with(existing.as_ref()).ok()?, pedantic));
     }
     let RestoreRequest { mut config, .. } = job.read(jetstream::json::parse).ok()?;
     if config.name.is_empty() {

@@ -144,6 +144,16 @@ pub fn validate_update(
     Ok(new)
 }
 
+/// Checks only the metadata of a new consumer, or of one that replaces `old`.
+pub fn check_settings(
+    config: &ConsumerConfig,
+    old: Option<&ConsumerConfig>,
+    stream: &StreamConfig,
+) -> Result<(), ApiError> {
+    check_metadata(config)?;
+    extensions::check(config, old, stream)
+}
+
 fn check_immutable(old: &ConsumerConfig, new: &ConsumerConfig) -> Result<(), ApiError> {
     let fixed = [
         ("deliver policy", old.deliver_policy != new.deliver_policy),

@@ -36,6 +36,9 @@ fn check_key(key: &str) -> Result<(), ApiError> {
     if matches!(key, keys::OWNER | keys::APPLIED) || settings().any(|known| known == key) {
         return Ok(());
     }
+    if key == keys::DENY_DELETE || keys::POLICY_RECORD.contains(&key) {
+        return Ok(());
+    }
     let written = letters(key);
     let is_meant = |known: &&str| {
         let name = letters(&known[WEIR_PREFIX.len()..]);
