@@ -61,6 +61,8 @@ features! {
         Checksums,
         /// A frozen stream stays frozen while its replacement is staged. An older leader would thaw it.
         ReplacementFreeze,
+        /// The meta state has policies.
+        Policies,
     }
 }
 

@@ -18,6 +18,7 @@ mod assignment;
 mod command;
 pub mod directory;
 mod ownership;
+mod policies;
 mod streams;
 
 pub use assignment::{
@@ -25,6 +26,7 @@ pub use assignment::{
 };
 pub use command::{Audit, MetaCommand, MetaEvent, ReplyTo};
 pub use ownership::{Departure, Ownership, Phase};
+pub use policies::{Policies, PolicyChange};
 pub use streams::{Load, Promised, Promises, Streams};
 
 /// The meta group's own id. Streams get ids from `FIRST_STREAM_GROUP` on and never share one.
@@ -67,9 +69,15 @@ pub struct MetaState {
     level: Level,
     #[serde(default, skip_serializing_if = "Directory::is_unused")]
     directory: Directory,
+    #[serde(default, skip_serializing_if = "Policies::is_empty")]
+    policies: Policies,
 }
 
 impl MetaState {
+    pub fn policies(&self) -> &Policies {
+        &self.policies
+    }
+
     /// The streams of the other clusters of a super-cluster.
     pub fn directory(&self) -> &Directory {
         &self.directory
@@ -237,6 +245,12 @@ impl MetaState {
                 group,
                 reply,
             } => self.replace((account, name), group, reply),
+            MetaCommand::ChangePolicies {
+                account, change, ..
+            } => {
+                self.policies.apply(&account, change);
+                MetaEvent::PoliciesChanged(account)
+            }
             MetaCommand::AddStream { stream, reply } => self.add(*stream, reply),
             MetaCommand::UpdateStream { stream, reply } => self.update(*stream, reply),
             MetaCommand::RemoveStream {
@@ -417,6 +431,35 @@ mod tests {
         });
         assert!(state.has_left(one, NodeId(1)) && !state.has_left(other, NodeId(1)));
         assert!(!state.has_left(META_GROUP.0, NodeId(1)));
+    }
+
+    #[test]
+    fn policies_are_stored_only_while_there_are_some() {
+        let mut state = MetaState::default();
+        let empty = serde_json::to_string(&state).unwrap();
+        assert!(!empty.contains("policies"));
+        let policy = jetstream::policy::Policy {
+            name: "p".into(),
+            streams: "*".into(),
+            ..Default::default()
+        };
+        let command = |change| {
+            let command = MetaCommand::ChangePolicies {
+                account: "A".into(),
+                change,
+                request: None,
+            };
+            MetaCommand::decode(&command.encode()).unwrap()
+        };
+        for removal in [PolicyChange::Delete("p".into()), PolicyChange::DeleteAll] {
+            state.apply(command(PolicyChange::Put(Box::new(policy.clone()))));
+            let stored = serde_json::to_string(&state).unwrap();
+            let read: MetaState = serde_json::from_str(&stored).unwrap();
+            assert_eq!(read.policies().find("A", "S", None), Some(&policy));
+            assert_eq!(read.policies().find("B", "S", None), None);
+            state.apply(command(removal));
+            assert_eq!(serde_json::to_string(&state).unwrap(), empty);
+        }
     }
 
     #[test]

@@ -399,7 +399,7 @@ impl MetaGroup {
         }
         held.applied = index;
         underway.settle(&command);
-        if let Some(request) = command.reply().and_then(|to| to.request)
+        if let Some(request) = command.request()
             && let Some(recorder) = &*self.recorder.read()
         {
             recorder.applied(index, request);

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::directory::DirectoryChange;
-use super::{Assignment, Ownership, ServerFacts, StreamKey};
+use super::{Assignment, Ownership, PolicyChange, ServerFacts, StreamKey};
 use crate::RequestId;
 use crate::level::Level;
 
@@ -93,6 +93,12 @@ pub enum MetaCommand {
         name: String,
         ownership: Option<Ownership>,
     },
+    /// Its proposer sends the response to `request`.
+    ChangePolicies {
+        account: String,
+        change: PolicyChange,
+        request: Option<RequestId>,
+    },
 }
 
 impl MetaCommand {
@@ -140,6 +146,14 @@ impl MetaCommand {
         }
     }
 
+    /// The API request that the command executes.
+    pub fn request(&self) -> Option<RequestId> {
+        match self {
+            MetaCommand::ChangePolicies { request, .. } => *request,
+            _ => self.reply()?.request,
+        }
+    }
+
     /// The stream that the command changes, if any.
     pub fn stream(&self) -> Option<StreamKey> {
         match self {
@@ -158,6 +172,7 @@ impl MetaCommand {
             | MetaCommand::FenceStores { .. }
             | MetaCommand::RaiseLevel { .. }
             | MetaCommand::ChangeDirectory { .. }
+            | MetaCommand::ChangePolicies { .. }
             | MetaCommand::SetEvacuating { .. } => None,
         }
     }
@@ -170,6 +185,8 @@ pub enum MetaEvent {
     ServerChanged,
     ServerRemoved(NodeId),
     DirectoryChanged,
+    /// The policies of this account have changed.
+    PoliciesChanged(String),
     OwnershipChanged(StreamKey),
     Added {
         key: StreamKey,

@@ -145,6 +145,8 @@ rpcs! {
     "trusted_time": TrustedTime {} -> i64;
     /// The meta group's read index; `None` unless the callee is its leader.
     "meta_index": MetaReadIndex {} -> Option<u64>;
+    /// Makes the callee apply all that the meta group has committed. False if that takes too long.
+    "meta_catch_up" since 6: CatchUpMeta {} -> bool;
     /// Whether the caller, which has this name, is no longer a member of its cluster.
     "excluded": IsExcluded { cluster: ClusterId, name: String } -> Option<Exclusion>;
     /// The state of the groups that `node` belongs to, for the safe-to-stop check.

@@ -54,6 +54,7 @@ impl Engine {
             Request::Time(rpc) => rpc.reply(env.clock.vote_ns()),
             Request::TrustedTime(rpc) => rpc.reply(env.clock.read().trusted_ns()),
             Request::MetaReadIndex(rpc) => rpc.reply(read_index::confirm(meta).await),
+            Request::CatchUpMeta(rpc) => rpc.reply(read_index::catch_up(&cluster.servers).await),
             Request::IsExcluded(rpc) => rpc.reply(exclusion::decide(member, from, rpc).await),
             Request::ReportGroups(rpc) => {
                 rpc.reply(stop_safety::report_groups(cluster, rpc.node).await)
