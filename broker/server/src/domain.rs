@@ -15,6 +15,7 @@ const SUBJECTS: &[(&str, &str)] = &[
     ("STREAM.>", "$JS.API.STREAM.>"),
     ("CONSUMER.>", "$JS.API.CONSUMER.>"),
     ("DIRECT.>", "$JS.API.DIRECT.>"),
+    ("POLICY.>", "$JS.API.POLICY.>"),
     ("META.>", "$JS.API.META.>"),
     ("SERVER.>", "$JS.API.SERVER.>"),
     ("ACCOUNT.>", "$JS.API.ACCOUNT.>"),

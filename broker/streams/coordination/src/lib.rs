@@ -16,6 +16,7 @@ pub mod membership;
 pub mod meta_group;
 pub mod offline;
 pub mod placement;
+pub mod policies;
 pub mod pools;
 pub mod read_index;
 mod registry;

@@ -6,6 +6,7 @@
 mod encoding;
 mod fresh_reads;
 pub mod plan;
+pub mod policy_changes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -75,6 +76,7 @@ pub struct MetaGroup {
     /// Notified when a command or a snapshot may have raised the feature level.
     pub level_raised: Notify,
     fresh_reads: fresh_reads::Watchers,
+    pub policy_changes: policy_changes::PolicyChanges,
     elected: Mutex<Option<Instant>>,
     leadership_ended: Mutex<Option<Instant>>,
     group: RwLock<Option<Group>>,
@@ -118,6 +120,7 @@ impl MetaGroup {
             role: watch::Sender::new(Role::Follower { leader: None }),
             level_raised: Notify::new(),
             fresh_reads: fresh_reads::Watchers::default(),
+            policy_changes: policy_changes::PolicyChanges::default(),
             elected: Mutex::default(),
             leadership_ended: Mutex::default(),
             group: RwLock::default(),
@@ -412,6 +415,7 @@ impl MetaGroup {
         }
         let event = held.state.apply(command);
         self.fresh_reads.update(&held.state);
+        self.policy_changes.note_event(&held.state, &event);
         // Sent under the lock, so that a reader of the new state finds its event in the channel.
         self.changes.send(Change::Applied(event)).ok();
         if let Some(watcher) = self.take_watcher(&encoded) {
@@ -470,6 +474,9 @@ impl Machine for MetaGroup {
         }
         if !self.has_failed.load(Ordering::Acquire) || !matches!(role, Role::Leader { .. }) {
             self.role.send_replace(role);
+            if self.is_leader() {
+                self.policy_changes.note_election();
+            }
             return;
         }
         self.role.send_replace(Role::Follower { leader: None });
@@ -550,7 +557,10 @@ impl SnapshotWriter for Writer {
             self.group
                 .read(|it| self.group.note_rename(it, *node, facts));
         }
-        *self.group.held.write() = held;
+        let former = std::mem::replace(&mut *self.group.held.write(), held);
+        let policy_changes = &self.group.policy_changes;
+        policy_changes.note_accounts(&former.state);
+        self.group.read(|meta| policy_changes.note_accounts(meta));
         self.group.has_failed.store(false, Ordering::Release);
         self.group.read(|meta| self.group.fresh_reads.update(meta));
         self.group.changes.send(Change::Replaced).ok();

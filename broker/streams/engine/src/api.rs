@@ -14,6 +14,7 @@ mod consumers;
 mod dead_letters;
 pub(crate) mod deletion;
 mod departures;
+pub(crate) mod effective;
 mod federated;
 pub(crate) mod freeze;
 pub(crate) mod import;
@@ -24,6 +25,7 @@ mod moves;
 mod mqtt_sessions;
 mod offline;
 mod owners;
+mod policies;
 pub(crate) mod readers;
 mod replacement;
 mod scratch;
@@ -56,7 +58,7 @@ use replicas::replica::{Replica, Undecided};
 use serde::Serialize;
 pub(crate) use streams::Infos;
 use tokio::sync::{Notify, Semaphore};
-pub(crate) use unarchive::{capacity, recall_segments};
+pub(crate) use unarchive::{Unarchiver, capacity, recall_segments};
 pub(crate) use workers::start as serve_requests;
 
 use crate::recovery::streams::Losses;
@@ -202,6 +204,7 @@ const SUBJECTS: &[&str] = &[
     "CONSUMER.RELEASE.>",
     "CONSUMER.LEADER.>",
     "CONSUMER.PEER.>",
+    "POLICY.>",
 ];
 
 const MOVING: &str = "moving to another cluster";
@@ -442,6 +445,9 @@ async fn execute(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome
         | StreamRestore
         | StreamNames
         | StreamList
+        | PolicyPut
+        | PolicyDelete
+        | PolicyList
         | MetaLeaderStepDown
         | MetaClusterRemove
         | ServerRemove
@@ -467,12 +473,15 @@ async fn execute(api: &Arc<Api>, job: &Job, request: &ApiRequest<'_>) -> Outcome
         StreamRestore => api.changes.restore(job, request).await,
         StreamNames => streams::names(&api.cluster.meta, &api.federation, job).await,
         StreamList => api.infos.list(&api.federation, job).await,
+        PolicyPut | PolicyDelete | PolicyList => {
+            Box::pin(policies::handle(api, job, request)).await
+        }
         MetaLeaderStepDown => leaders::meta_step_down(meta, &api.cluster.servers, job).await,
         MetaClusterRemove => federated::remove_cluster(&api.federation, job).await,
         ServerRemove => api.servers.remove(job).await,
         ServerEvacuate => api.servers.evacuate(job).await,
         ServerFence => api.servers.fence(job).await,
-        AccountPurge => deletion::purge_account(env, meta, request).await,
+        AccountPurge => deletion::purge_account(&api.cluster, &api.accounts, request).await,
         AccountStreamMove => api.moves.move_stream(job, request).await,
         AccountStreamCancelMove => api.moves.cancel_move(request.rest, request).await,
         StreamCancelMove => api.moves.cancel_move(&job.account, request).await,
@@ -521,7 +530,7 @@ async fn dispatch_to_stream(
             Ok(body) => freeze::request(&api.cluster, local, body),
             Err(_) => backups::snapshot(api, local, job),
         },
-        StreamPurge => streams::purge(&local.replica, job).await,
+        StreamPurge => streams::purge(&api.cluster.meta, &local.replica, job).await,
         StreamMsgGet => messages::get(local, job).await,
         StreamMsgDelete => messages::delete(&local.replica, job).await,
         StreamSessions => mqtt_sessions::list(&api.mqtt_stores, local, job, request).await,
@@ -535,7 +544,7 @@ async fn dispatch_to_stream(
         ConsumerNames => consumers::names(&local.replica, job),
         ConsumerList => api.consumers.list(local, job),
         ConsumerInfo => api.consumers.info(local, job, request),
-        ConsumerDelete => consumers::delete(local, job, request).await,
+        ConsumerDelete => consumers::delete(&api.cluster.meta, local, job, request).await,
         ConsumerPause => consumers::pause(&api.cluster.env, local, job, request).await,
         ConsumerReset => api.consumers.reset(local, job, request).await,
         ConsumerRelease => consumers::release(local, job, request),

@@ -15,6 +15,7 @@ pub(crate) mod disk_health;
 pub(crate) mod failover;
 pub(crate) mod housekeeping;
 pub(crate) mod memory_reports;
+pub(crate) mod policies;
 pub(crate) mod pool_reports;
 pub(crate) mod reconciler;
 pub(crate) mod relocation;

@@ -276,6 +276,9 @@ impl Engine {
         }
         tasks.spawn(archiving::Archiver::new(&self.env, cluster).run());
         self.spawn_after_import(copied::CopyConsumers::new(api).run(changed()));
+        let unarchiver = api::Unarchiver::new(&self.env, &cluster.registry);
+        let policies = crate::controllers::policies::PolicyController::new(cluster, unarchiver);
+        self.spawn_after_import(policies.run());
         tasks.spawn(checkpoints::Checkpointer::new(&self.env, cluster).run());
         tasks.spawn(upgrade::run(self.env.clone(), meta(), servers()));
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coordination::placement::Refusal;
-use coordination::{assignment, read_index};
+use coordination::{assignment, policies, read_index};
 use replicas::bus::{Handler, Incoming, Outgoing, SubscriptionId};
 use replicas::meta::allowance::UsageByAccount;
 use tokio::sync::{Semaphore, mpsc};
@@ -259,6 +259,10 @@ async fn respond(
         }),
         Call::Prepare(arrival) => {
             arrival.reply(moves::prepare(federation, host, from, (**arrival).clone()).await?)
+        }
+        Call::ChangePolicies(call) => {
+            let change = call.change.clone();
+            call.reply(policies::change(&federation.servers, &call.account, change, None).await)
         }
         Call::Activate(call) => call.reply(moves::activate(federation, call).await?),
         Call::Abort(call) => call.reply(moves::abort(federation, call).await.then_some(true)?),

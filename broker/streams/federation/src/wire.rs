@@ -8,8 +8,8 @@ use consensus::NodeId;
 use coordination::placement::Refusal;
 use jetstream::config::stored;
 use jetstream::{ApiError, StreamConfig};
-use replicas::meta::StreamKey;
 use replicas::meta::allowance::TierUsage;
+use replicas::meta::{PolicyChange, StreamKey};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -119,6 +119,13 @@ pub struct Probe {
     pub config: StreamConfig,
 }
 
+/// Makes the callee change an account's policies, as the caller is about to.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ChangePolicies {
+    pub account: String,
+    pub change: PolicyChange,
+}
+
 /// Any [`Method`], as it is encoded.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -134,6 +141,7 @@ pub enum Call {
     Abort(Abort),
     Conclude(Conclude),
     Probe(Box<Probe>),
+    ChangePolicies(ChangePolicies),
 }
 
 macro_rules! methods {
@@ -162,13 +170,16 @@ methods! {
     Abort => Call::Abort, bool;
     Conclude => Call::Conclude, bool;
     Box<Probe> => Call::Probe, Result<(), Refusal>;
+    ChangePolicies => Call::ChangePolicies, Result<(), ApiError>;
 }
 
 impl Call {
     /// The call's timeout, which is longer for calls that make calls of their own.
     pub(super) fn timeout(&self) -> Duration {
         match self {
-            Call::Infos(_) | Call::Refresh | Call::Prepare(_) => 2 * CALL_TIMEOUT,
+            Call::Infos(_) | Call::Refresh | Call::Prepare(_) | Call::ChangePolicies(_) => {
+                2 * CALL_TIMEOUT
+            }
             _ => CALL_TIMEOUT,
         }
     }

@@ -15,9 +15,10 @@ const API: [&str; 3] = ["$JS.API.>", "$JSC.>", "$NRG.>"];
 /// The API and the buckets, since buckets of the same name may exist in several domains.
 const FOR_CLIENTS: [&str; 3] = ["$JS.API.>", "$KV.>", "$OBJ.>"];
 /// Subjects that each cluster of one system handles locally.
-const PER_CLUSTER: [&str; 19] = [
+const PER_CLUSTER: [&str; 20] = [
     "$JS.API.INFO",
     "$JS.API.STREAM.>",
+    "$JS.API.POLICY.>",
     "$JS.API.META.>",
     "$JS.API.SERVER.>",
     "$JS.API.ACCOUNT.>",

@@ -8,8 +8,8 @@ pub struct ApiRequest<'a> {
     pub stream: &'a str,
     /// The consumer, empty if the verb concerns none.
     pub consumer: &'a str,
-    /// The rest of the subject. Depending on the verb, it is a consumer's filter, the subject of a direct get, or an
-    /// account.
+    /// The rest of the subject. Depending on the verb, it is a consumer's filter, the subject of a direct get, a
+    /// policy or an account.
     pub rest: &'a str,
     /// The domain in `$JS.<domain>.API`.
     pub domain: Option<&'a str>,
@@ -76,6 +76,9 @@ verbs! {
     ConsumerLeaderStepDown "CONSUMER.LEADER.STEPDOWN" "consumer_leader_stepdown_response";
     ConsumerPeerRemove "CONSUMER.PEER.REMOVE" "consumer_remove_peer_response";
     ConsumerPeerEvacuate "CONSUMER.PEER.EVACUATE" "consumer_evacuate_peer_response";
+    PolicyPut "POLICY.PUT" "policy_put_response";
+    PolicyDelete "POLICY.DELETE" "policy_delete_response";
+    PolicyList "POLICY.LIST" "policy_list_response";
     ConsumerMsgNext "CONSUMER.MSG.NEXT" "";
     DirectGet "DIRECT.GET" "";
     MetaLeaderStepDown "META.LEADER.STEPDOWN" "meta_leader_stepdown_response";
@@ -99,6 +102,7 @@ enum Tail {
     StreamAndSubject,
     /// A stream, then an optional consumer, then an optional subject.
     StreamConsumerSubject,
+    Policy,
     Account,
     AccountAndStream,
 }
@@ -109,6 +113,8 @@ impl Verb {
         match self {
             AccountInfo | StreamNames | StreamList | MetaLeaderStepDown | ServerRemove
             | ServerEvacuate | ServerFence | MetaRescue | MetaClusterRemove => Tail::Nothing,
+            PolicyList => Tail::Nothing,
+            PolicyPut | PolicyDelete => Tail::Policy,
             DirectGet => Tail::StreamAndSubject,
             ConsumerCreate => Tail::StreamConsumerSubject,
             ConsumerNames | ConsumerList => Tail::Stream,
@@ -117,6 +123,14 @@ impl Verb {
             verb if verb.name().starts_with("CONSUMER.") => Tail::StreamAndConsumer,
             _ => Tail::Stream,
         }
+    }
+
+    /// Whether this request is about the account's policies.
+    pub fn is_about_policies(self) -> bool {
+        matches!(
+            self,
+            Verb::PolicyPut | Verb::PolicyDelete | Verb::PolicyList
+        )
     }
 
     /// Whether only the system account may send this request.
@@ -201,7 +215,7 @@ fn parse_call(verb: Verb, call: &str) -> Option<ApiRequest<'_>> {
             request.stream = first;
             (request.consumer, request.rest) = rest.split_once('.').unwrap_or((rest, ""));
         }
-        Tail::Account if rest.is_empty() => request.rest = first,
+        Tail::Policy | Tail::Account if rest.is_empty() => request.rest = first,
         Tail::AccountAndStream if !rest.is_empty() && !rest.contains('.') => {
             (request.rest, request.stream) = (first, rest);
         }
@@ -309,6 +323,6 @@ mod tests {
             });
             assert!(reached, "{}", verb.name());
         }
-        assert_eq!(Verb::ALL.len(), 41);
+        assert_eq!(Verb::ALL.len(), 44);
     }
 }

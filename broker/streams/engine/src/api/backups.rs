@@ -165,6 +165,8 @@ impl StreamChanges {
         if live.is_some() && ownership.is_none() {
             return Err(ApiError::STREAM_NAME_EXIST_RESTORE_FAILED);
         }
+        let check = |it: &StreamConfig| validate_restore(it, &context).map(drop);
+        super::effective::begin_stream(&self.meta, &job.account, &mut config, check);
         let mut config = validate_restore(&config, &context)?;
         if !is_stamped {
             level::forget_base_level(&mut config.metadata);

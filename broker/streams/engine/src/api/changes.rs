@@ -27,7 +27,7 @@ use replicas::meta::{Assignment, MetaCommand, Move, Origin};
 use replicas::peer::{Rpc, rpc};
 
 use super::unarchive::{self, Preparation};
-use super::{Handled, Infos, Job, Outcome, account, admission, offline};
+use super::{Handled, Infos, Job, Outcome, account, admission, effective, offline};
 
 /// Timeout of a peer RPC.
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
@@ -145,8 +145,12 @@ impl StreamChanges {
         admission::check_tier(&self.accounts, &job.account, &requested.config)?;
         let mut plan = self.meta.plan();
         let existing = plan.stream(&job.account, request.stream);
-        let config = requested.merged_with(existing.as_ref())?;
+        let mut config = requested.merged_with(existing.as_ref())?;
         let context = self.context(&plan, &job.account, &config, pedantic);
+        if existing.is_none() {
+            let check = |it: &StreamConfig| validate_create(it, &context).map(drop);
+            effective::begin_stream(&self.meta, &job.account, &mut config, check);
+        }
         let validated = validate_create(&config, &context);
         // A standalone nats-server reports the account's quota before its limit for one stream.
         if !self.env.is_clustered() && validated == Err(ApiError::STREAM_MAX_STREAM_BYTES_EXCEEDED)

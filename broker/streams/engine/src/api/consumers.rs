@@ -14,8 +14,9 @@ use jetstream::api::{ApiRequest, NAMES_PAGE, Paged, SUCCESS, Verb, lists, respon
 use jetstream::command::Action;
 use jetstream::consumer::{ConsumerConfig, CreateLimits, StreamFacts, config as rules};
 use jetstream::dead_letter::refusal;
+use jetstream::policy::is_eligible;
 use jetstream::stream::config_memory;
-use jetstream::{ApiError, level, settings};
+use jetstream::{ApiError, keys, level};
 use replicas::bus::Outgoing;
 use replicas::env::Env;
 use replicas::leader::{ConsumerLock, LocalStream};
@@ -23,7 +24,10 @@ use replicas::random::Random;
 use replicas::replica::{Replica, advisory};
 
 use super::consumer_info::describe;
-use super::{Handled, Infos, Job, Outcome, account, dead_letters, offline, owners, readers};
+use super::{
+    Handled, Infos, Job, Outcome, account, dead_letters, effective, offline, owners, policies,
+    readers,
+};
 
 /// Letters of a name that the server chooses.
 const NAME_ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
@@ -68,7 +72,7 @@ impl ConsumerRequests {
             .await
             .ok_or(Outcome::Leaderless)?;
         owners::claim(&local.replica, job, &mut body.config)?;
-        merge_settings(&local.replica, &mut body.config)?;
+        effective::complete_request(&self.meta, &local.replica, &mut body.config)?;
         dead_letters::check_config(local, &body.config).await?;
         let (replica, name) = (&local.replica, body.config.name.clone());
         match prepare(&self.env, &self.accounts, replica, body, &lock)? {
@@ -95,6 +99,10 @@ impl ConsumerRequests {
                 let leadership = local.leadership().ok_or(Outcome::Leaderless)?;
                 leadership.with_settled_consumers(replica, |it| it.resume(replica, &name, &asked));
             }
+        }
+        // The policy may have changed meanwhile, or may suit the consumer only now.
+        if effective::of_consumer(&self.meta, replica, &name).is_some() {
+            replica.request_convergence();
         }
         let info = self.infos.consumer_info(local, &name);
         let info = info.ok_or(ApiError::CONSUMER_NOT_FOUND)?;
@@ -246,16 +254,6 @@ fn parse_create(
     lists::check_consumer(&config, stored)?;
     config.adapt_to_origin(replica.config().retention, &chosen_name(&env.random));
     Ok(CreateRequest { config, ..body })
-}
-
-/// Adds the settings of the existing consumer that the request omits. Needs the consumer's lock.
-fn merge_settings(replica: &Replica, config: &mut ConsumerConfig) -> Result<(), ApiError> {
-    let requested = std::mem::take(&mut config.metadata);
-    config.metadata = replica.read(|machine| {
-        let existing = machine.consumers().get(&config.name);
-        settings::merge(existing.map(|it| &it.config.metadata), requested)
-    })?;
-    Ok(())
 }
 
 fn prepare(
@@ -442,6 +440,7 @@ pub(crate) fn names(replica: &Replica, job: &Job) -> Handled {
 }
 
 pub(crate) async fn delete(
+    meta: &MetaGroup,
     local: &Arc<LocalStream>,
     job: &Job,
     request: &ApiRequest<'_>,
@@ -451,6 +450,20 @@ pub(crate) async fn delete(
     }
     let name = request.consumer.to_owned();
     owners::check(&local.replica, job, &name)?;
+    let is_matched = local.replica.read(|machine| {
+        let consumer = machine.consumers().get(&name);
+        consumer.is_some_and(|it| is_eligible(&it.config))
+    });
+    if is_matched {
+        let consumer = Some(request.consumer);
+        policies::check_allowed(
+            meta,
+            &job.account,
+            request.stream,
+            consumer,
+            keys::DENY_DELETE,
+        )?;
+    }
     dead_letters::check_deletion(local, &name).await?;
     let action = Action::DeleteConsumer { name };
     local.replica.execute(job.id(), action).await??;

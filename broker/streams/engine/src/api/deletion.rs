@@ -7,17 +7,19 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use consensus::{DiskFault, NodeId};
+use coordination::Cluster;
+use coordination::accounts::Accounts;
 use coordination::meta_group::MetaGroup;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use jetstream::ApiError;
 use jetstream::api::{ApiRequest, Initiated, Verb};
+use jetstream::{ApiError, keys};
 use replicas::env::Env;
-use replicas::meta::{Assignment, MetaCommand};
+use replicas::meta::{Assignment, MetaCommand, PolicyChange};
 use replicas::peer::rpc;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::{Handled, Job, Outcome, changes};
+use super::{Handled, Job, Outcome, changes, policies};
 
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the response to a deletion waits for the replicas to stop.
@@ -43,22 +45,32 @@ pub(crate) async fn delete(
     if stream.is_none() || group(plan.stream(&account, &name)) != group(stream) {
         return Err(ApiError::STREAM_NOT_FOUND.into());
     }
+    policies::check_allowed(meta, &account, &name, None, keys::DENY_DELETE)?;
     let command = MetaCommand::remove((account, name), Some(job.reply_to()));
     Ok(changes::propose(&mut plan, &command))
 }
 
-/// Deletes all streams of an account.
+/// Deletes all streams and policies of an account.
 pub(crate) async fn purge_account(
-    env: &Env,
-    meta: &MetaGroup,
+    cluster: &Cluster,
+    accounts: &Accounts,
     request: &ApiRequest<'_>,
 ) -> Handled {
+    let Cluster {
+        env, meta, servers, ..
+    } = cluster;
     let account = request.rest;
     if account.contains(['/', '\\']) {
         let text = "account name can not contain path separators";
         return Err(ApiError::stream_general_error(text).into());
     }
     let streams = meta.plan().streams(|stream| stream.account == account);
+    // An account without JetStream cannot change its policies any more, so they must not keep its data for ever.
+    if accounts.allowance(account).is_some() {
+        for stream in &streams {
+            policies::check_allowed(meta, account, &stream.config.name, None, keys::DENY_DELETE)?;
+        }
+    }
     check_reach(env, meta, &streams).await?;
     for batch in streams.chunks(PURGE_BATCH) {
         let remove = |stream: &Assignment| {
@@ -67,6 +79,9 @@ pub(crate) async fn purge_account(
         };
         let removals: Vec<_> = batch.iter().map(remove).collect();
         futures::future::try_join_all(removals).await?;
+    }
+    if meta.read(|meta| meta.policies().of(account).is_some()) {
+        coordination::policies::change(servers, account, PolicyChange::DeleteAll, None).await?;
     }
     let response = Initiated { initiated: true };
     Ok(Outcome::respond(Verb::AccountPurge, &response))

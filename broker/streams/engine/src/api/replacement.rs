@@ -17,7 +17,7 @@ use replicas::meta::{Assignment, MetaCommand, Ownership, StreamKey, staged_key};
 use replicas::peer::rpc::{self, Rpc};
 
 use super::changes::{self, StreamChanges};
-use super::{Handled, Job, Outcome, deletion};
+use super::{Handled, Job, Outcome, deletion, policies};
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -37,6 +37,7 @@ impl StreamChanges {
                 "the stream to replace is another one, or is moving between clusters",
             ));
         }
+        policies::check_replaceable(&self.meta, account, &config.name)?;
         self.discard_staged(&key).await?;
         let has_same_quota = (live.config.storage, live.config.num_replicas)
             == (config.storage, config.num_replicas.max(1));
@@ -92,6 +93,7 @@ impl StreamChanges {
                 "the stream to replace has changed",
             ));
         }
+        policies::check_replaceable(&self.meta, &account, &name)?;
         // Validate again, because another stream may have taken the subjects or the quota meanwhile.
         let context = self.context(&plan, &account, &staged.config, false);
         validate_restore(&staged.config, &context)?;

@@ -17,10 +17,11 @@ use jetstream::api::stream::{
 };
 use jetstream::api::{ClusterInfo, NAMES_PAGE, Paged, Verb, respond};
 use jetstream::command::{Action, Purge};
+use jetstream::policy::is_purge_of_one_entry;
 use jetstream::read::SubjectScan;
 use jetstream::stream::{Answer, config_memory};
 use jetstream::timestamp::Timestamp;
-use jetstream::{ApiError, level};
+use jetstream::{ApiError, keys, level};
 use replicas::env::Env;
 use replicas::leader::LocalStream;
 use replicas::peer::rpc;
@@ -29,7 +30,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::scratch::Scratch;
-use super::{Handled, Job, Outcome, offline};
+use super::{Handled, Job, Outcome, offline, policies};
 
 /// The messages that one command of a long purge removes. The stream takes no writes meanwhile.
 const PURGE_STEP_MESSAGES: u64 = 100_000;
@@ -344,8 +345,12 @@ impl Infos {
     }
 }
 
-pub(crate) async fn purge(replica: &Replica, job: &Job) -> Handled {
+pub(crate) async fn purge(meta: &MetaGroup, replica: &Replica, job: &Job) -> Handled {
     let mut purge = job.read_if_any::<PurgeRequest>()?.command()?;
+    let (account, stream) = replica.key();
+    if !is_purge_of_one_entry(&stream, &purge) {
+        policies::check_allowed(meta, &account, &stream, None, keys::DENY_PURGE)?;
+    }
     let end_seq = replica.read(|machine| machine.store().last_seq()) + 1;
     let mut total = 0;
     while let Some(step) = next_step(replica, &purge) {

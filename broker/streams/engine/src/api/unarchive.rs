@@ -1,6 +1,7 @@
 //! Prepares the updates that take a stream out of the archive.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::NodeId;
@@ -10,6 +11,7 @@ use jetstream::config::Storage;
 use jetstream::{ApiError, StreamConfig};
 use replicas::archive::{AFTER_KEY, may_archive, reads_content};
 use replicas::env::StorageEnv;
+use replicas::meta::Assignment;
 use replicas::peer::rpc;
 use replicas::replica::archive::{self, recall};
 
@@ -90,6 +92,43 @@ impl Preparation {
             )));
         }
         Ok(())
+    }
+}
+
+/// Prepares updates that change no replicas, for a controller that has no access to storage.
+pub(crate) struct Unarchiver {
+    storage: Arc<StorageEnv>,
+    registry: Arc<Registry>,
+}
+
+impl Unarchiver {
+    pub(crate) fn new(storage: &Arc<StorageEnv>, registry: &Arc<Registry>) -> Self {
+        Unarchiver {
+            storage: storage.clone(),
+            registry: registry.clone(),
+        }
+    }
+
+    pub(crate) fn is_needed(&self, old: &StreamConfig, new: &StreamConfig) -> bool {
+        self.storage.archive.is_some() && is_needed(old, new)
+    }
+
+    /// Succeeds at once unless the new configuration takes the stream out of the archive.
+    pub(crate) async fn prepare(
+        &self,
+        old: &Assignment,
+        new: &StreamConfig,
+    ) -> Result<(), ApiError> {
+        if !self.is_needed(&old.config, new) {
+            return Ok(());
+        }
+        let work = Preparation {
+            group: old.group,
+            nodes: old.holders().collect(),
+            holders: old.holders().count(),
+            needs_recall: reads_content(new),
+        };
+        work.run(&self.storage, &self.registry).await
     }
 }
 

@@ -14,7 +14,7 @@ use replicas::leader::{Leader, Leadership, LocalStream, forget_memory_consumers}
 use replicas::replica::Replica;
 use task_cpu::when_woken;
 
-use super::{convergence, dead_letters};
+use super::{convergence, dead_letters, policies};
 use crate::api::backup::restore;
 use crate::api::{Api, freeze, import};
 use crate::router::StreamRoutes;
@@ -96,6 +96,7 @@ async fn lead(
         tokio::select! {
             biased;
             () = dead_letters::run(env, &cluster.meta, &cluster.registry, replica, &leadership) => false,
+            () = policies::consumers::run(&cluster.meta, &cluster.servers, local) => false,
             () = follow_origin(&cluster.meta, replica, &leadership) => false,
             () = leadership.freeze_requested.notified() => true,
             is_due = transfer::until_suspended(&api.federation, replica) => is_due,

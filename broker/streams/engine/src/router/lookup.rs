@@ -67,6 +67,7 @@ pub(crate) fn is_read(verb: Verb) -> bool {
             | ConsumerNames
             | ConsumerList
             | ConsumerInfo
+            | PolicyList
     )
 }
 

@@ -28,7 +28,7 @@ struct Event<'a> {
     stream: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
     consumer: &'a str,
-    /// The account that a request of the system account names.
+    /// The policy, or the account that a request of the system account names.
     #[serde(skip_serializing_if = "str::is_empty")]
     target: &'a str,
     user: &'a str,
@@ -92,7 +92,7 @@ pub(crate) fn record(env: &Env, account: &str, subject: &str, client: &Value, re
         action: request.verb.name(),
         stream: request.stream,
         consumer: request.consumer,
-        target: if request.verb.is_system_only() {
+        target: if request.verb.is_system_only() || request.verb.is_about_policies() {
             request.rest
         } else {
             ""
