@@ -51,6 +51,7 @@ nav:
       - develop/features.md
       - develop/ordering.md
       - develop/dead-letters.md
+      - develop/policies.md
       - develop/mqtt.md
       - develop/bridges.md
       - develop/telegraf.md

@@ -49,6 +49,7 @@ mod neighbours;
 mod ordering_tools;
 mod oversized;
 mod placement_memory;
+mod policies;
 mod quorum_loss;
 mod quotas;
 mod rate_limits;
