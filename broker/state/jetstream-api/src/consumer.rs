@@ -3,4 +3,5 @@
 pub mod config;
 pub mod info;
 pub mod rate;
+pub mod retry;
 pub mod scheduling;

@@ -60,3 +60,7 @@ pub const BURST: &str = "weir.dev/max-deliveries-burst";
 pub const TENANT_RATE: &str = "weir.dev/max-deliveries-per-tenant";
 pub const TENANT_BURST: &str = "weir.dev/max-deliveries-per-tenant-burst";
 pub const DELIVERY_RATES: [&str; 4] = [RATE, BURST, TENANT_RATE, TENANT_BURST];
+/// The bounds of the delay after a plain NAK, as Go durations.
+pub const RETRY_MIN: &str = "weir.dev/retry-min";
+pub const RETRY_MAX: &str = "weir.dev/retry-max";
+pub const RETRY: [&str; 2] = [RETRY_MIN, RETRY_MAX];

@@ -29,6 +29,7 @@ mod upkeep;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use jetstream_api::consumer::retry::RetryDelays;
 use messages::{Error, StoredMessage};
 
 use super::ack::{AckPrefix, AckToken};
@@ -115,6 +116,8 @@ pub struct Delivery {
     pace: Pace,
     /// `None` unless the consumer has a delivery rate.
     throttle: Option<Box<Throttle>>,
+    /// `None` if a plain NAK redelivers at once.
+    retry_delays: Option<RetryDelays>,
     /// Grows by the sampling percentage with each ack. An ack is sampled when the credit reaches 100.
     sample_credit: u32,
     last_delivered_ns: Option<i64>,
@@ -159,6 +162,7 @@ impl Delivery {
             refused_run: None,
             pace: Pace::new(&config, max_message_bytes, source.last_seq()),
             throttle: None,
+            retry_delays: None,
             sample_credit: 0,
             last_delivered_ns: None,
             last_acked_ns: None,

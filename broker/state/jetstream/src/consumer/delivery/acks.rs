@@ -138,6 +138,7 @@ impl Delivery {
             self.give_up(now_ns, stream_seq, out);
             return Answer::Confirm;
         }
+        let delay_ns = delay_ns.or_else(|| self.retry_delay_ns(now_ns, stream_seq));
         let delay_ns = delay_ns.unwrap_or(0).max(0);
         self.free_slot(stream_seq);
         if delay_ns > 0 {

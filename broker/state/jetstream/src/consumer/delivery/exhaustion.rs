@@ -24,9 +24,11 @@ impl Delivery {
     }
 
     /// Whether a message is given up as soon as its last delivery fails. nats-server waits until the message is next to
-    /// be sent, but a dead letter or a key should not depend on a pull request.
+    /// be sent, but a dead letter or a key should not depend on a pull request, and no retry delay is due.
     pub(super) fn gives_up_at_once(&self) -> bool {
-        self.has_dead_letter_stream() || self.scheduler.lanes().is_some()
+        self.has_dead_letter_stream()
+            || self.scheduler.lanes().is_some()
+            || self.retry_delays.is_some()
     }
 
     /// Gives up on an exhausted message. Depending on the settings, it becomes a dead letter, blocks its key, or is

@@ -1,7 +1,7 @@
 //! Ack waits, and the messages that wait for a retry.
 //!
-//! With scheduling settings or a delivery rate, such a message gives up its slot of `max_ack_pending`, so that failing
-//! messages do not stop the others.
+//! With scheduling settings, a delivery rate or retry delays, such a message gives up its slot of `max_ack_pending`, so
+//! that failing messages do not stop the others.
 
 use crate::consumer::action::Action;
 use crate::consumer::config::AckPolicy;
@@ -12,8 +12,33 @@ use super::{Delivery, Step};
 
 /// With this many messages waiting for a retry, no new ones are delivered, unless `max-delayed` is set.
 pub const MAX_DELAYED: usize = 200_000;
+/// The same for a consumer with retry delays, where an outage makes every message wait.
+pub const MAX_DELAYED_WITH_RETRY: usize = 1_000_000;
+
+/// Spreads neighbouring numbers over the whole range, as the SplitMix64 generator does.
+fn scatter(number: u64) -> u64 {
+    let number = (number ^ (number >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
+    let number = (number ^ (number >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
+    number ^ (number >> 31)
+}
 
 impl Delivery {
+    /// The delay after a plain NAK of a pending message. `None` without retry delays.
+    pub(super) fn retry_delay_ns(&self, now_ns: i64, stream_seq: u64) -> Option<i64> {
+        let delays = self.retry_delays?;
+        let deliveries = self.state.pending().get(&stream_seq)?.deliveries;
+        let random = scatter(scatter(stream_seq) ^ now_ns.unsigned_abs());
+        Some(delays.delay_ns(deliveries, random))
+    }
+
+    /// The limit on messages that wait for a retry, if `max-delayed` is not set.
+    fn default_max_delayed(&self) -> usize {
+        match self.retry_delays {
+            Some(_) => MAX_DELAYED_WITH_RETRY,
+            None => MAX_DELAYED,
+        }
+    }
+
     /// Starts a message's ack wait. `deliveries` is its delivery count, which selects the backoff step.
     pub(super) fn start_ack_wait(&mut self, now_ns: i64, stream_seq: u64, deliveries: u32) {
         let wait_ns = slot_wait_ns(&self.config, &self.state, stream_seq, deliveries);
@@ -50,7 +75,7 @@ impl Delivery {
             if gives_up && self.is_exhausted(stream_seq) {
                 self.give_up(now_ns, stream_seq, out);
             } else {
-                // With only a rate, `max_ack_pending` still bounds what unresponsive workers are sent.
+                // Without lanes, `max_ack_pending` still bounds what unresponsive workers are sent.
                 if self.scheduler.lanes().is_some() {
                     self.free_slot(stream_seq);
                 }
@@ -69,7 +94,7 @@ impl Delivery {
                 .settings()
                 .max_delayed
                 .is_none_or(|max| (delayed as u64) < max),
-            None => self.frees_slots_for_rate() && delayed < MAX_DELAYED,
+            None => self.frees_slots_in_stream_order() && delayed < self.default_max_delayed(),
         };
         if has_room && !self.lacks_memory_for_retries() && self.state.hold(stream_seq).is_none() {
             self.redelivery.take(stream_seq);
@@ -80,8 +105,8 @@ impl Delivery {
 
     /// Whether a consumer without scheduling settings frees slots. A `max_ack_pending` of 1 is how clients ask for
     /// strict order, and a cumulative ack of a later message would settle the one that waits.
-    fn frees_slots_for_rate(&self) -> bool {
-        self.throttle.is_some()
+    fn frees_slots_in_stream_order(&self) -> bool {
+        (self.throttle.is_some() || self.retry_delays.is_some())
             && self.config.max_ack_pending > 1
             && self.config.ack_policy == AckPolicy::Explicit
     }
@@ -94,7 +119,7 @@ impl Delivery {
         let delayed = self.state.hold_count(Hold::Delayed);
         match lanes.settings().max_delayed {
             Some(max) => delayed as u64 >= max && !self.has_slot(),
-            None => delayed >= MAX_DELAYED,
+            None => delayed >= self.default_max_delayed(),
         }
     }
 }

@@ -9,4 +9,5 @@ mod priorities;
 mod pulls;
 mod pushes;
 mod refusals;
+mod retries;
 mod starts;

@@ -158,6 +158,7 @@ impl Delivery {
         let (scheduler, mut cx) = self.scheduling(source);
         scheduler.configure(&mut cx, now_ns);
         self.follow_rates(now_ns);
+        self.retry_delays = self.config.retry_delays();
         self.follow_dead_letter_stream(now_ns);
         self.follow_blocking(now_ns);
     }

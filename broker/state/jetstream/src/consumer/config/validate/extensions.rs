@@ -18,6 +18,7 @@ pub(super) fn check(
     config.check_dead_letter_stream(&stream.name)?;
     config.check_scheduling()?;
     config.parse_delivery_rates()?;
+    config.parse_retry_delays()?;
     match old {
         None => config.check_scheduling_fits(stream),
         Some(old) => old.check_same_lanes(config),
@@ -27,6 +28,7 @@ pub(super) fn check(
 fn settings() -> impl Iterator<Item = &'static str> {
     keys::SCHEDULING
         .into_iter()
+        .chain(keys::RETRY)
         .chain(keys::DELIVERY_RATES)
         .chain([TARGET_KEY])
 }

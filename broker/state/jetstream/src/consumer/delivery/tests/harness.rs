@@ -230,6 +230,20 @@ impl Bench {
         lines(&out)
     }
 
+    /// Pulls, and returns the deliveries that follow at once.
+    pub(super) fn fetch(&mut self, payload: &str, reply: &str) -> Vec<AckToken> {
+        let mut out = Vec::new();
+        let reply = Bytes::from(reply.to_owned());
+        let payload = payload.as_bytes();
+        (self.delivery).pull(self.now_ns, payload, reply, &self.stream, &mut out);
+        self.run_into(&mut out);
+        let tokens = out.into_iter().filter_map(|action| match action {
+            Action::Deliver { ack, .. } => Some(ack),
+            _ => None,
+        });
+        tokens.collect()
+    }
+
     /// Acknowledges the delivery that `subject` names, as in `1.5.7`: deliveries, stream
     /// sequence, consumer sequence.
     pub(super) fn ack(&mut self, subject: &str, payload: &str, reply: &'static str) -> Vec<String> {
