@@ -1,5 +1,6 @@
 //! A view of a stream that remembers what has been delivered and acknowledged.
 
+mod retry;
 mod scheduling;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,7 @@ use crate::{
     AccountRef, AdoptionPolicy, Connection, DeletionPolicy, Duration, ManagementPolicy, Policies,
     Quantity, StreamRef, SyncStatus,
 };
+pub use retry::Retry;
 pub(crate) use scheduling::rules;
 pub use scheduling::{
     BlockedKey, OnMaxDeliver, OrderBy, PriorityClass, PriorityMode, Scheduling, SchedulingStatus,
@@ -75,6 +77,9 @@ pub use scheduling::{
 ))]
 #[x_kube(validation = Rule::new("!has(self.deadLetter) || self.ack.policy.lowerAscii() == 'explicit'").message(
     "deadLetter requires ack.policy: explicit"
+))]
+#[x_kube(validation = Rule::new("!has(self.retry) || self.ack.policy.lowerAscii() == 'explicit'").message(
+    "retry requires ack.policy: explicit"
 ))]
 #[x_kube(validation = Rule::new("!has(self.scheduling) || self.ack.policy.lowerAscii() == 'explicit'").message(
     "scheduling requires ack.policy: explicit"
@@ -181,6 +186,10 @@ pub struct ConsumerSpec {
     /// Acknowledgement and redelivery settings.
     #[serde(default)]
     pub ack: Ack,
+    /// Delay the redelivery after a NAK that names no delay, exponentially and with jitter. Default: redeliver at once.
+    /// Not supported by nats-server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry: Option<Retry>,
     /// Copy messages that reach `ack.maxDeliver`, or that a client terminates, to another stream. Not supported by
     /// nats-server.
     #[serde(default, skip_serializing_if = "Option::is_none")]

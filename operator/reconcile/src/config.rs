@@ -10,7 +10,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
-use api::consumer::Scheduling;
+use api::consumer::{Retry, Scheduling};
 use api::{Duration, FieldDiff, Quantity};
 use jetstream_api::keys::{
     APPLIED, BYTE_RATE, DEAD_LETTER_STREAM, DEAD_LETTERS_FROM, MESSAGE_RATE, OWNER, SERVER_PREFIX,
@@ -284,6 +284,9 @@ fn comparable_labels(value: &Value) -> Value {
     }
     if let Ok(scheduling) = Scheduling::from_metadata(value) {
         labels.extend(scheduling.to_metadata());
+    }
+    if let Some(retry) = Retry::from_metadata(value) {
+        labels.extend(retry.to_metadata());
     }
     labels.into()
 }

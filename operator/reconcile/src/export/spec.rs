@@ -1,6 +1,6 @@
 //! Converts server configurations to resource specs. Fields with default values are omitted.
 
-use api::consumer::Scheduling;
+use api::consumer::{Retry, Scheduling};
 use api::{Duration, Quantity};
 use client::fields::{Change, Field, STREAM_FIELDS, Unit, default_word};
 use jetstream_api::keys::{
@@ -240,6 +240,7 @@ pub(super) fn consumer(config: &Value) -> Map<String, Value> {
     builder.count("opt_start_seq", "deliver.startSequence");
     builder.text("opt_start_time", "deliver.startTime");
     builder.set("ack", ack(config));
+    builder.set("retry", json!(Retry::from_metadata(&config["metadata"])));
     if let Some(stream) = config["metadata"][DEAD_LETTER_STREAM].as_str() {
         builder.set("deadLetter", json!({ "stream": stream }));
     }

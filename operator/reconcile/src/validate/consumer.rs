@@ -1,7 +1,8 @@
 //! Validates Consumers and builds their desired configuration.
 
-use api::consumer::{AckPolicy, ConsumerType, DeliverPolicy, PriorityPolicy, ReplayPolicy};
+use api::consumer::{AckPolicy, ConsumerType, DeliverPolicy, PriorityPolicy, ReplayPolicy, Retry};
 use api::{Consumer, Duration, Resource};
+use jetstream_api::consumer::retry::{MAX_DELAY_NS, MIN_DELAY_NS};
 use jetstream_api::keys::DEAD_LETTER_STREAM;
 use serde_json::{Value, json};
 
@@ -69,6 +70,10 @@ fn config(consumer: &Consumer) -> Result<Config, Invalid> {
     );
     let mut metadata = spec.scheduling.clone().unwrap_or_default().to_metadata();
     metadata.extend((spec.metadata.iter()).map(|(key, value)| (key.clone(), json!(value))));
+    if let Some(retry) = &spec.retry {
+        check_retry(retry)?;
+        metadata.extend(retry.to_metadata());
+    }
     config.set("metadata", metadata);
     if let Some(dead_letter) = &spec.dead_letter {
         config.set_label(DEAD_LETTER_STREAM, &dead_letter.stream);
@@ -81,6 +86,16 @@ fn config(consumer: &Consumer) -> Result<Config, Invalid> {
     set_delivery(&mut config, consumer)?;
     set_priority(&mut config, consumer);
     Ok(config)
+}
+
+fn check_retry(retry: &Retry) -> Result<(), Invalid> {
+    if retry.min.as_nanos() < MIN_DELAY_NS.unsigned_abs() {
+        return Err(invalid("retry.min", "must be at least 1ms"));
+    }
+    if retry.max < retry.min || retry.max.as_nanos() > MAX_DELAY_NS.unsigned_abs() {
+        return Err(invalid("retry.max", "must be between retry.min and 365d"));
+    }
+    Ok(())
 }
 
 fn set_priority(config: &mut Config, consumer: &Consumer) {
