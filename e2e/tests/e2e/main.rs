@@ -57,6 +57,7 @@ mod receivers;
 mod reference;
 mod refusals;
 mod restart;
+mod retries;
 mod rolling;
 mod set_aside;
 mod sick_disks;

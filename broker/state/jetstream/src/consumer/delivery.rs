@@ -12,6 +12,7 @@ mod dead_letters;
 mod deferral;
 mod exhaustion;
 mod inactivity;
+mod isolation;
 mod leases;
 mod liveness;
 mod memory;
@@ -47,6 +48,7 @@ use super::throttle::Throttle;
 use choice::Candidate;
 pub use dead_letters::MAX_DEAD_LETTERS_WAITING;
 pub use exhaustion::MAX_BLOCKED_KEYS;
+use isolation::Isolation;
 pub use liveness::Liveness;
 use pace::Pace;
 use priority::Load;
@@ -109,6 +111,9 @@ pub struct Delivery {
     is_memory_exhausted: bool,
     lane_memory: LaneMemory,
     redelivery: Redelivery,
+    isolation: Option<Box<Isolation>>,
+    /// The consumer sequence of the last delivery by an earlier leader.
+    inherited_seq: u64,
     dead_letters: dead_letters::Copying,
     mode: Mode,
     series: Option<refusals::Series>,
@@ -156,6 +161,8 @@ impl Delivery {
             is_memory_exhausted: false,
             lane_memory: LaneMemory::UNLIMITED,
             redelivery: Redelivery::new(&config, &state),
+            isolation: None,
+            inherited_seq: state.delivered().consumer_seq,
             dead_letters: dead_letters::Copying::default(),
             mode,
             series: None,
@@ -391,6 +398,7 @@ impl Delivery {
             self.state.leases().and_then(|it| Some(it.next_end()?.0)),
             self.pace.next_deadline(),
             self.next_token_ns(),
+            self.next_reservation_end_ns(),
             pause,
         ]
         .into_iter()
@@ -507,6 +515,7 @@ impl Delivery {
         if !self.pace.allows(now_ns, &candidate.message, is_new, size) {
             return Ok(Err(Wait::Time));
         }
+        let batch_limit = self.batch_limit(ack.stream_seq, candidate.deliveries);
         let receiver = match &mut self.mode {
             Mode::Push(push) => Some(Receiver {
                 to: push.deliver_subject(),
@@ -523,6 +532,8 @@ impl Delivery {
                     },
                     seed: self.ack_prefix.as_bytes(),
                     config: &self.config,
+                    batch_limit,
+                    isolation: (self.isolation.as_deref()).filter(|it| it.has_reservations(now_ns)),
                 };
                 pulls.receiver(&offer, source, out)
             }
@@ -546,9 +557,9 @@ impl Delivery {
             pin_id,
         });
         match &mut self.mode {
-            Mode::Pull(pulls) => {
+            Mode::Pull(_) => {
                 self.last_used_ns = now_ns;
-                pulls.delivered(now_ns, out);
+                self.count_pulled(now_ns, &ack, batch_limit, source, out);
             }
             Mode::Push(push) => {
                 let pending = self.state.in_flight() as i64;

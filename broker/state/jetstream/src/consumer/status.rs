@@ -23,6 +23,9 @@ pub const IDLE_HEARTBEAT: &str = "100 Idle Heartbeat";
 /// Marks the heartbeats of a consumer that waits for its mirror or source to notice a leader change.
 pub const NEW_LEADER_HEADER: &str = "Weir-New-Leader";
 
+/// Marks the status of a pull that ended early because of a message that keeps timing out.
+const ISOLATION_HEADER: &str = "Weir-Isolation";
+
 /// A status line without headers.
 pub fn line(status: &str) -> Bytes {
     Builder::with_status_line(status).build().into()
@@ -33,6 +36,14 @@ pub fn with_pending(status: &str, messages: u64, bytes: u64) -> Bytes {
     Builder::with_status_line(status)
         .add_number("Nats-Pending-Messages", messages)
         .add_number("Nats-Pending-Bytes", bytes)
+        .build()
+        .into()
+}
+
+/// The status of an expired pull, for one that ends early because of a message that keeps timing out.
+pub fn isolating(messages: u64, bytes: u64) -> Bytes {
+    Builder::extending(&with_pending(REQUEST_TIMEOUT, messages, bytes))
+        .add(ISOLATION_HEADER, "1")
         .build()
         .into()
 }

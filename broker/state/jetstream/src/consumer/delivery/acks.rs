@@ -36,6 +36,7 @@ impl Delivery {
         let is_undelivered = self.scheduler.is_undelivered(token.stream_seq, source);
         let verb = AckVerb::parse(payload);
         self.follow_worker(now_ns, token, &verb);
+        self.note_response(token, &verb);
         let answer = match verb {
             // A former leader may have delivered the message. This leader will deliver it again, and that delivery can
             // be acknowledged.
@@ -145,6 +146,7 @@ impl Delivery {
             let until_ns = &mut self.liveness.delayed_until_ns;
             *until_ns = now_ns.saturating_add(delay_ns).max(*until_ns);
             self.redelivery.take(stream_seq);
+            self.note_delayed_nak(stream_seq);
         } else {
             self.redelivery.queue(stream_seq);
         }

@@ -103,7 +103,8 @@ impl Delivery {
         Admission {
             has_slot,
             takes_new: has_slot && !is_full,
-            prefers_new: self.throttle.as_ref().is_some_and(|it| it.was_redelivery),
+            prefers_new: self.throttle.as_ref().is_some_and(|it| it.was_redelivery)
+                || self.isolation.as_ref().is_some_and(|it| it.prefers_new()),
         }
     }
 }

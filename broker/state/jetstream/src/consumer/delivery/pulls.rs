@@ -1,5 +1,6 @@
 //! Pull requests that wait for messages.
 
+mod limited;
 mod lost;
 mod snapshot;
 mod withdrawn;
@@ -17,6 +18,7 @@ use crate::consumer::status;
 use crate::duration;
 
 use super::End;
+use super::isolation::Isolation;
 use super::priority::{self, Load, Pinning, Terms};
 
 pub use snapshot::PullSnapshot;
@@ -92,6 +94,10 @@ pub(super) struct Offer<'a> {
     /// Makes this consumer's pin IDs differ from those of other consumers.
     pub(super) seed: &'a [u8],
     pub(super) config: &'a ConsumerConfig,
+    /// The most messages of the request that gets this one, if it is a suspect.
+    pub(super) batch_limit: Option<u64>,
+    /// `None` unless a subscription may be reserved for a suspect.
+    pub(super) isolation: Option<&'a Isolation>,
 }
 
 /// How many requests may wait.
@@ -265,13 +271,23 @@ impl Pulls {
 
     /// Puts the first request that may be served at the front. False if there is none.
     fn bring_forward(&mut self, offer: &Offer<'_>, out: &mut Vec<Action>) -> bool {
+        let is_free = |waiting: &Waiting| {
+            (offer.isolation).is_none_or(|it| !it.is_reserved(offer.now_ns, &waiting.reply))
+        };
         let index = match offer.config.priority_policy {
-            PriorityPolicy::None | PriorityPolicy::Prioritized => return !self.waiting.is_empty(),
+            PriorityPolicy::None | PriorityPolicy::Prioritized if offer.isolation.is_none() => {
+                return !self.waiting.is_empty();
+            }
+            PriorityPolicy::None | PriorityPolicy::Prioritized => {
+                self.waiting.iter().position(is_free)
+            }
             PriorityPolicy::Overflow => self
                 .waiting
                 .iter()
-                .position(|waiting| waiting.terms.are_met(offer.load)),
-            PriorityPolicy::PinnedClient => self.pinned_request(out),
+                .position(|waiting| waiting.terms.are_met(offer.load) && is_free(waiting)),
+            PriorityPolicy::PinnedClient => self
+                .pinned_request(out)
+                .filter(|index| is_free(&self.waiting[*index])),
         };
         let Some(served) = index.and_then(|index| self.waiting.remove(index)) else {
             return false;
@@ -339,6 +355,8 @@ impl Pulls {
                 self.pop()?.send(status::REQUEST_TIMEOUT, out);
             } else if !source.has_interest(&front.reply) {
                 self.pop()?;
+            } else if offer.batch_limit.is_some_and(|it| front.is_at_limit(it)) {
+                self.pop()?.end_early(out);
             } else if fits {
                 if let Some(bytes) = &mut front.bytes {
                     *bytes -= size;

@@ -5,6 +5,7 @@ mod dead_letters;
 mod handover;
 mod harness;
 mod interleavings;
+mod isolation;
 mod priorities;
 mod pulls;
 mod pushes;
