@@ -50,6 +50,7 @@ nav:
       - develop/durability.md
       - develop/features.md
       - develop/ordering.md
+      - develop/retries.md
       - develop/dead-letters.md
       - develop/policies.md
       - develop/mqtt.md
