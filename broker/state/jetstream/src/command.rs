@@ -267,15 +267,20 @@ impl Restore {
         matches!(self, Restore::Consumer { state, .. } if state.memory_bytes() > PART_MEMORY_BYTES)
     }
 
-    /// Moves a consumer's lanes and its excess pending messages into the returned parts, which must follow it.
+    /// Moves a consumer's lanes, delays and excess pending messages into the returned parts, which must follow it.
     pub fn split_off_state(&mut self) -> Vec<Restore> {
         let Restore::Consumer { name, state, .. } = self else {
             return Vec::new();
         };
+        let delays = state.split_off_delays(PENDING_PER_PART);
         let pending = state.split_off_pending(PENDING_PER_PART).into_iter();
         let mut parts = Vec::from_iter(pending.map(|messages| Restore::Pending {
             consumer: name.clone(),
             messages,
+        }));
+        parts.extend(delays.into_iter().map(|progress| {
+            let consumer = name.clone();
+            Restore::Lanes(ConsumerProgress { consumer, progress })
         }));
         let mut lanes = state.split_off_lanes();
         while !lanes.is_empty() {

@@ -261,6 +261,24 @@ impl State {
         self.dead_letters().map_or(0, |dead| dead.memory_bytes())
     }
 
+    /// Removes the holds of the messages that wait for a retry, and returns the facts that restore them, in parts of
+    /// `count`. Those messages can then be [split off](State::split_off_pending) too.
+    pub(crate) fn split_off_delays(&mut self, count: usize) -> Vec<Progress> {
+        let holds = self.lanes().into_iter().flat_map(Lanes::holds);
+        let delayed = holds.filter_map(|(seq, hold)| (*hold == Hold::Delayed).then_some(*seq));
+        let delayed = Vec::from_iter(delayed);
+        let parts = delayed.chunks(count).map(|part| {
+            let mut progress = Progress::default();
+            for &stream_seq in part {
+                self.end_hold(stream_seq);
+                let hold = Some(Hold::Delayed);
+                progress.push(Fact::Held { stream_seq, hold });
+            }
+            progress
+        });
+        parts.collect()
+    }
+
     /// Removes the pending messages beyond the first `count`, and returns them in parts of that many. Dead letters and
     /// held messages stay, because the rest of the state refers to them.
     pub(crate) fn split_off_pending(&mut self, count: usize) -> Vec<BTreeMap<u64, Pending>> {

@@ -290,8 +290,9 @@ proptest! {
         }));
         let (whole, _) = apply(AckPolicy::Explicit, &facts);
         let mut sent = whole.shifted(1000);
+        let delays = sent.split_off_delays(count);
         let parts = sent.split_off_pending(count);
-        let referenced = kinds.iter().filter(|kind| matches!(kind, 1 | 2)).count();
+        let referenced = kinds.iter().filter(|kind| **kind == 2).count();
         prop_assert!(sent.pending().len() <= count + referenced);
         let mut received = sent.shifted(-1000);
         // A move may repeat its parts.
@@ -299,6 +300,10 @@ proptest! {
             prop_assert!(part.len() <= count);
             prop_assert_eq!(&State::decode(received.encode()).unwrap(), &received);
             received.add_pending(part, -1000);
+        }
+        for part in delays.iter().chain(&delays) {
+            prop_assert!(part.len() <= count);
+            received.apply(part, AckPolicy::Explicit, &mut Vec::new()).unwrap();
         }
         prop_assert_eq!(received, whole);
     }
