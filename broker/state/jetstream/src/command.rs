@@ -15,6 +15,7 @@ use crate::archive;
 use crate::config::StreamConfig;
 use crate::consumer::{ConsumerConfig, Pending, Progress, State};
 use crate::lineage::Lineage;
+use crate::timeline::Downtime;
 
 pub use encoding::MAX_CONFIG_BYTES;
 
@@ -85,6 +86,8 @@ pub enum Action {
     RememberIds(Vec<MessageId>),
     /// Set when stored messages expire: at most [`MAX_BATCH_IDS`] sequences, each with a stream time.
     SetTtls(Vec<(u64, i64)>),
+    /// Add a downtime that peers have confirmed to the age of the messages that were stored before it.
+    CountDowntime(Downtime),
     /// Store dead letters of another stream's consumer.
     StoreDeadLetters(DeadLetterBatch),
     /// Remove one message.

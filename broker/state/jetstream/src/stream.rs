@@ -57,7 +57,7 @@ use crate::config::StreamConfig;
 use crate::invariant::Violation;
 
 pub use crate::api::publish::{BatchReply, PubAck, StoredBatch};
-pub use crate::timeline::{CLOCK_PROBATION_NS, CLOCK_TOLERANCE_NS, Timeline};
+pub use crate::timeline::{CLOCK_PROBATION_NS, CLOCK_TOLERANCE_NS, Downtime, Timeline};
 pub use consumer_set::{Consumer, ConsumerSet};
 pub use copy::Position;
 pub use dedupe::{PageStore, message_id};

@@ -28,6 +28,14 @@ pub struct Timeline {
     steps: Option<Steps>,
 }
 
+/// Time that passed while no broker ran, and that stream time has left out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Downtime {
+    /// The messages below this sequence were stored before it.
+    pub before_seq: u64,
+    pub length_ns: i64,
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Steps {
     offset_ns: i64,
@@ -130,6 +138,24 @@ impl Timeline {
         };
         let is_forward = offset_ns.saturating_sub(steps.former_offset_ns) > CLOCK_TOLERANCE_NS;
         steps.doubted_until_ns = is_forward.then(|| self.now_ns.saturating_add(CLOCK_PROBATION_NS));
+    }
+
+    /// Adds a downtime to the age of the messages that were stored before it.
+    pub(crate) fn count_downtime(&mut self, downtime: Downtime) {
+        // This starts to track runs if necessary, and changes no offset.
+        self.set_clock(self.offset_ns(), 0);
+        let Some(steps) = &mut self.steps else { return };
+        let end_seq = downtime.before_seq;
+        let at = steps.closed.partition_point(|run| run.end_seq < end_seq);
+        let last = steps.closed.get(at).copied().unwrap_or(steps.open());
+        if last.end_seq != end_seq {
+            steps.closed.insert(at, Run { end_seq, ..last });
+        }
+        for run in steps.closed.iter_mut().take(at + 1) {
+            run.offset_ns = run.offset_ns.saturating_add(downtime.length_ns);
+            run.ended_ns = run.ended_ns.saturating_sub(downtime.length_ns);
+        }
+        steps.limit_runs();
     }
 
     /// Records a message that is stored now, and returns its timestamp.

@@ -63,6 +63,8 @@ features! {
         ReplacementFreeze,
         /// The meta state has policies.
         Policies,
+        /// A log entry adds a downtime to the age of messages, once peers have confirmed it.
+        ConfirmedDowntime,
     }
 }
 

@@ -16,6 +16,7 @@ use crate::consumer::state::{decode_pending, encode_pending};
 use crate::consumer::{ConsumerConfig, Progress, State};
 use crate::level;
 use crate::lineage::Lineage;
+use crate::timeline::Downtime;
 
 /// Largest subject, header block or payload in a command: the broker's largest `max_payload`.
 pub const MAX_FIELD_BYTES: usize = 64 * 1024 * 1024;
@@ -51,6 +52,7 @@ const BEGIN_EPOCH: u8 = 21;
 const SET_TTLS: u8 = 22;
 const ARCHIVE: u8 = 23;
 const OBJECT_BATCH: u8 = 24;
+const COUNT_DOWNTIME: u8 = 30;
 
 const NOTE_NO_MARK: u8 = 1;
 const NOTE_MARK: u8 = 2;
@@ -172,6 +174,7 @@ impl Action {
             Action::Copy(_) => COPY,
             Action::RememberIds(_) => REMEMBER_IDS,
             Action::SetTtls(_) => SET_TTLS,
+            Action::CountDowntime(_) => COUNT_DOWNTIME,
             Action::StoreDeadLetters(_) => STORE_DEAD_LETTERS,
             Action::DeleteMsg { .. } => DELETE_MSG,
             Action::Purge(_) => PURGE,
@@ -221,6 +224,10 @@ fn write_action(out: &mut Writer, action: &Action) {
             out.u64(*seq);
             out.i64(*deadline_ns);
         }),
+        Action::CountDowntime(downtime) => {
+            out.u64(downtime.before_seq);
+            out.i64(downtime.length_ns);
+        }
         Action::StoreDeadLetters(batch) => batch.write(out),
         Action::DeleteMsg { seq, no_erase } => {
             out.u64(*seq);
@@ -269,6 +276,10 @@ fn read_action(kind: u8, input: &mut Reader) -> Result<Action, Damaged> {
         SET_TTLS => Action::SetTtls(input.list(MAX_BATCH_IDS, "ttl count", |input| {
             Ok((input.u64("ttl sequence")?, input.i64("ttl deadline")?))
         })?),
+        COUNT_DOWNTIME => Action::CountDowntime(Downtime {
+            before_seq: input.u64("downtime sequence")?,
+            length_ns: input.i64("downtime length")?,
+        }),
         STORE_DEAD_LETTERS => Action::StoreDeadLetters(DeadLetterBatch::read(input)?),
         DELETE_MSG => Action::DeleteMsg {
             seq: input.u64("sequence")?,

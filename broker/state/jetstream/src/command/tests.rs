@@ -129,6 +129,10 @@ fn every_command_is_read_back() {
         Action::Restore(Restore::End { last_seq: 7 }),
         Action::Tick,
         Action::SetTtls(vec![(1, 5), (7, i64::MAX)]),
+        Action::CountDowntime(Downtime {
+            before_seq: 7,
+            length_ns: 5,
+        }),
         Action::Archive(crate::archive::Change {
             version: 3,
             step: crate::archive::Step::Retire(vec![1, 9]),

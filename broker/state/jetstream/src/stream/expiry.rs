@@ -13,6 +13,7 @@ use super::prefetch::MESSAGES_MAX;
 use crate::codec::{Damaged, Reader, Writer};
 use crate::command::Publish;
 use crate::config::StreamConfig;
+use crate::timeline::Downtime;
 
 /// Most per-message TTLs in an encoded state.
 const MAX_TTLS: usize = 256 * 1024 * 1024;
@@ -65,6 +66,16 @@ impl Ttls {
     pub(super) fn forget(&mut self, seq: u64) {
         if let Some(deadline) = self.by_seq.remove(&seq) {
             self.by_deadline.remove(&(deadline, seq));
+        }
+    }
+
+    /// Brings forward the deadlines of the messages that were stored before a downtime.
+    pub(super) fn count_downtime(&mut self, downtime: Downtime) {
+        for (&seq, deadline_ns) in self.by_seq.range_mut(..downtime.before_seq) {
+            if self.by_deadline.remove(&(*deadline_ns, seq)) {
+                *deadline_ns = deadline_ns.saturating_sub(downtime.length_ns);
+                self.by_deadline.insert((*deadline_ns, seq));
+            }
         }
     }
 

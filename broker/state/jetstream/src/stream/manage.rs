@@ -51,6 +51,11 @@ impl StreamMachine {
                 self.set_ttls(ttls);
                 Ok(Ok(Answer::ConfigUpdated))
             }
+            Action::CountDowntime(downtime) => {
+                self.timeline.count_downtime(*downtime);
+                self.ttls.count_downtime(*downtime);
+                Ok(Ok(Answer::ConfigUpdated))
+            }
             Action::Archive(change) => self.change_archive(change, changes),
             Action::StoreDeadLetters(batch) => self.store_dead_letters(batch, changes, effects),
             Action::Restore(part) => self.restore(part, changes),

@@ -148,7 +148,7 @@ fn may_visit_many(action: &Action, machine: &StreamMachine) -> bool {
                 || !subject::is_literal(&purge.filter)
                 || machine.store().subject_count(&purge.filter) >= LARGE_MESSAGES
         }
-        Action::UpdateConfig(_) | Action::RememberIds(_) => true,
+        Action::UpdateConfig(_) | Action::RememberIds(_) | Action::CountDowntime(_) => true,
         Action::Archive(change) => matches!(change.step, jetstream::archive::Step::Abandon(_)),
         Action::CreateConsumer { config, .. } => {
             config.deliver_policy == DeliverPolicy::LastPerSubject && config.has_wildcards()
