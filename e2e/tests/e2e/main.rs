@@ -19,6 +19,7 @@ mod damage;
 mod dead_letters;
 mod doctor;
 mod domains;
+mod expiry;
 mod forming;
 mod full_disk;
 mod handover;

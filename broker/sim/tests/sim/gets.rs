@@ -141,6 +141,31 @@ fn a_replica_that_is_cut_off_refuses_unless_stale_reads_are_allowed() {
     }
 }
 
+#[test]
+fn a_replica_that_is_cut_off_serves_nothing_that_has_expired() {
+    let life = Duration::from_secs(20);
+    for was_leader in [false, true] {
+        play(async |cluster| {
+            let mut client = client(cluster, "one");
+            let metadata = json!({ "weir.dev/stale-reads": "true" });
+            let (leader, follower) = prepare(cluster, &mut client, metadata, "old").await;
+            let mut info = perform(&mut client, "STREAM.INFO.S", &json!({})).await;
+            let mut config = info["config"].take();
+            config["max_age"] = json!(life.as_nanos() as u64);
+            config["duplicate_window"] = config["max_age"].clone();
+            perform(&mut client, "STREAM.UPDATE.S", &config).await;
+            // Simulated time, in which the followers apply the update.
+            sleep(Duration::from_secs(1)).await;
+            let cut_off = if was_leader { leader } else { follower };
+            cluster.world.network.isolate(cut_off, &cluster.nodes());
+            assert_eq!(get(&mut client, cut_off, 1).await, ["old"]);
+            sleep(life).await;
+            let not_found = "NATS/1.0 404 Message Not Found\r\n\r\n";
+            assert_eq!(get(&mut client, cut_off, 1).await, [not_found]);
+        });
+    }
+}
+
 /// The streams that answer direct gets for `S`, through all brokers.
 async fn answering_streams(cluster: &Cluster, client: &mut Client) -> String {
     // Simulated time, in which the mirror catches up and subscriptions spread.

@@ -15,6 +15,7 @@ pub mod config;
 pub mod consumer;
 pub mod copier;
 pub mod dead_letter;
+pub mod deadlines;
 pub mod decimal;
 pub mod fast;
 pub mod invariant;

@@ -6,6 +6,7 @@ mod direct;
 mod subjects;
 #[cfg(test)]
 mod tests;
+mod unexpired;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -15,11 +16,12 @@ use messages::{Filters, MessageStore, StoredMessage};
 use crate::api::Paged;
 use crate::api::stream::{InfoRequest, MsgGetRequest, StoredMsg, StreamState};
 use crate::error::ApiError;
-use crate::stream::{StreamMachine, Timeline};
+use crate::stream::StreamMachine;
 use crate::timestamp::Timestamp;
 
 pub use direct::{DirectGet, DirectReply, MULTI_LAST_MAX, Malformed, Position, parse_request};
 pub use subjects::{SubjectScan, SubjectsPage};
+pub use unexpired::Unexpired;
 
 /// Most deleted sequences a stream info response lists.
 pub const MAX_DELETED_DETAILS: usize = 1_000_000;
@@ -92,11 +94,7 @@ pub fn summary(store: &dyn MessageStore) -> StreamState {
 ///
 /// # Errors
 /// [`ApiError::BAD_REQUEST`] if the request contradicts itself, [`ApiError::NO_MESSAGE_FOUND`].
-pub fn msg_get(
-    store: &dyn MessageStore,
-    timeline: &Timeline,
-    request: &MsgGetRequest,
-) -> Result<StoredMsg, ReadError> {
+pub fn msg_get(stored: &Unexpired<'_>, request: &MsgGetRequest) -> Result<StoredMsg, ReadError> {
     let by_last = !request.last_by_subj.is_empty();
     let by_next = !request.next_by_subj.is_empty();
     let by_time = request.start_time.is_some();
@@ -109,8 +107,8 @@ pub fn msg_get(
         return Err(ApiError::BAD_REQUEST.into());
     }
     let found = match by_last {
-        true => last_message(store, &request.last_by_subj)?,
-        false => first_message(store, timeline, request)?,
+        true => stored.last(&request.last_by_subj)?,
+        false => first_message(stored, request)?,
     };
     Ok(stored_msg(
         &found.ok_or(ApiError::NO_MESSAGE_FOUND)?,
@@ -118,34 +116,20 @@ pub fn msg_get(
     ))
 }
 
-/// The newest message of a subject or filter.
-fn last_message(
-    store: &dyn MessageStore,
-    subject: &str,
-) -> Result<Option<StoredMessage>, messages::Error> {
-    let seq = match subject::is_literal(subject.as_bytes()) {
-        true => store.last_for(subject.as_bytes()),
-        false => store.last_matching(&filter(subject), u64::MAX),
-    };
-    seq.map_or(Ok(None), |seq| store.get(seq))
-}
-
 /// The message at the requested sequence. With `next_by_subj` or `start_time`, the first match from the requested start
 /// on.
 fn first_message(
-    store: &dyn MessageStore,
-    timeline: &Timeline,
+    stored: &Unexpired<'_>,
     request: &MsgGetRequest,
 ) -> Result<Option<StoredMessage>, messages::Error> {
     let from = match request.start_time {
-        Some(time) => timeline.seq_at_time(store, time.0)?,
+        Some(time) => stored.seq_at_time(time.0)?,
         None => request.seq,
     };
     if request.next_by_subj.is_empty() && request.start_time.is_none() {
-        return store.get(from);
+        return stored.get(from);
     }
-    let next = store.next_matching(&filter(&request.next_by_subj), from);
-    next.map_or(Ok(None), |seq| store.get(seq))
+    stored.first(&filter(&request.next_by_subj), from)
 }
 
 /// A filter in which empty text means everything.

@@ -28,6 +28,12 @@ pub enum Error {
     /// [`collect_cold`](crate::collect_cold).
     #[error("message must be read from disk first; retry the request")]
     Cold(Box<ColdRead>),
+    /// The message has expired if the broker's clock is right, which is not known yet. No store returns this itself.
+    #[error(
+        "message {seq} may have expired while this server was down; start another server of the \
+         cluster to confirm the time"
+    )]
+    Withheld { seq: u64 },
     /// The sequence to append is not above the last one.
     #[error("sequence {seq} is not above the last sequence {last_seq}")]
     OutOfOrder { seq: u64, last_seq: u64 },

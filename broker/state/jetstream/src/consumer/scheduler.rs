@@ -278,6 +278,23 @@ impl Scheduler {
         }
     }
 
+    /// Skips a picked message that is still in the stream, and therefore still counted.
+    pub(super) fn skip_stored(&mut self, pick: Pick, cx: &mut Context<'_>) {
+        match pick {
+            Pick::Redelivery(stream_seq) => cx.redelivery.take(stream_seq),
+            Pick::Next(stream_seq) => self.cursor.take(stream_seq),
+            Pick::Head {
+                stream_seq,
+                lane,
+                next_seq,
+            } => {
+                if let Policy::Lanes(lanes) = &mut self.policy {
+                    lanes.skip_head(&lane, stream_seq, next_seq, cx);
+                }
+            }
+        }
+    }
+
     /// Notes that the picked message is being sent. Returns the fact that the caller must record.
     #[inline]
     pub(super) fn dispatch(&mut self, pick: Pick, sent: Sent<'_>) -> Fact {

@@ -2,6 +2,7 @@
 
 use messages::{Error, Filters, MessageStore, SeqList, StoredMessage};
 
+use crate::deadlines::Deadlines;
 use crate::timeline::Timeline;
 
 /// The stream as one consumer sees it: an implementation is bound to the consumer's filters.
@@ -35,6 +36,9 @@ pub trait MessageSource {
 
     /// The message with this sequence, if it still exists.
     fn get(&self, seq: u64) -> Result<Option<StoredMessage>, Error>;
+
+    /// Whether a message that still exists has passed its deadline, and must not be delivered.
+    fn is_expired(&self, message: &StoredMessage) -> Result<bool, Error>;
 
     /// How many messages at or after `from_seq` match the filters.
     fn count_matching(&self, from_seq: u64) -> u64;
@@ -84,6 +88,8 @@ impl Gaps {
 pub struct StoreSource<'a> {
     pub store: &'a dyn MessageStore,
     pub timeline: &'a Timeline,
+    /// `None` if the stream has none, or if nothing is delivered from this source.
+    pub deadlines: Option<Deadlines<'a>>,
     pub filters: &'a Filters,
     pub gaps: Gaps,
     pub reach: &'a dyn Fn(&[u8]) -> Reach,
@@ -140,6 +146,13 @@ impl MessageSource for StoreSource<'_> {
 
     fn get(&self, seq: u64) -> Result<Option<StoredMessage>, Error> {
         self.store.get(seq)
+    }
+
+    fn is_expired(&self, message: &StoredMessage) -> Result<bool, Error> {
+        match &self.deadlines {
+            Some(deadlines) => deadlines.is_expired(message),
+            None => Ok(false),
+        }
     }
 
     fn count_matching(&self, from_seq: u64) -> u64 {

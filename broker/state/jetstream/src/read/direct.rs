@@ -3,12 +3,11 @@
 use std::fmt::Write;
 
 use bytes::{Bytes, BytesMut};
-use messages::{Filters, MessageStore, StoredMessage};
+use messages::{Filters, StoredMessage};
 use wire::headers::Builder;
 
-use super::{filter, last_message};
+use super::{Unexpired, filter};
 use crate::api::stream::MsgGetRequest;
-use crate::stream::Timeline;
 use crate::timestamp::Timestamp;
 
 /// Most subjects that a `multi_last` request may match.
@@ -96,8 +95,7 @@ impl DirectGet {
     /// # Errors
     /// The outer error is the store's. The inner one is the only reply to send.
     pub fn start(
-        store: &dyn MessageStore,
-        timeline: &Timeline,
+        stored: &Unexpired<'_>,
         stream: &str,
         request: &MsgGetRequest,
         max_bytes: u64,
@@ -123,26 +121,23 @@ impl DirectGet {
             blocks: BytesMut::new(),
         };
         if !request.multi_last.is_empty() {
-            return get.choose(store, timeline, request);
+            return get.choose(stored, request);
         }
         if request.last_by_subj.is_empty() {
-            get.source = get.first(store, timeline, request)?;
+            get.source = get.first(stored, request)?;
         }
         Ok(Ok(get))
     }
 
     /// The next reply; `None` when all has been sent.
-    pub fn next(
-        &mut self,
-        store: &dyn MessageStore,
-    ) -> Result<Option<DirectReply>, messages::Error> {
+    pub fn next(&mut self, stored: &Unexpired<'_>) -> Result<Option<DirectReply>, messages::Error> {
         if self.at.done {
             return Ok(None);
         }
         if self.at.remaining_messages == 0 || self.at.remaining_bytes == 0 {
             return Ok(self.end());
         }
-        match self.message(store)? {
+        match self.message(stored)? {
             Some(message) => Ok(Some(self.reply(message))),
             None if self.at.sent == 0 => {
                 self.at.done = true;
@@ -168,20 +163,20 @@ impl DirectGet {
 
     fn first(
         &mut self,
-        store: &dyn MessageStore,
-        timeline: &Timeline,
+        stored: &Unexpired<'_>,
         request: &MsgGetRequest,
     ) -> Result<Source, messages::Error> {
         let from_seq = match request.start_time {
-            Some(time) => timeline.seq_at_time(store, time.0)?,
+            Some(time) => stored.seq_at_time(time.0)?,
             None => request.seq,
         };
-        if request.next_by_subj.is_empty() && !self.batch {
+        let is_by_seq = request.next_by_subj.is_empty() && request.start_time.is_none();
+        if is_by_seq && !self.batch {
             return Ok(Source::Exact(from_seq));
         }
         let filters = filter(&request.next_by_subj);
         if self.batch {
-            self.at.num_pending = store.count_matching(&filters, from_seq);
+            self.at.num_pending = stored.count(&filters, from_seq)?;
         }
         self.at.from_seq = from_seq;
         Ok(Source::Next(filters))
@@ -189,23 +184,21 @@ impl DirectGet {
 
     fn choose(
         mut self,
-        store: &dyn MessageStore,
-        timeline: &Timeline,
+        stored: &Unexpired<'_>,
         request: &MsgGetRequest,
     ) -> Result<Result<DirectGet, DirectReply>, messages::Error> {
-        let last_seq = store.last_seq();
+        let last_seq = stored.last_seq();
         let up_to_seq = match request.up_to_time {
-            Some(time) => timeline.seq_at_time(store, time.0)?.saturating_sub(1),
+            Some(time) => stored.seq_at_time(time.0)?.saturating_sub(1),
             None if request.up_to_seq > 0 => request.up_to_seq,
             None => last_seq,
         };
         let subjects = request.multi_last.iter();
         let filters = Filters::new(subjects.map(|text| Bytes::copy_from_slice(text.as_bytes())));
-        let newest = store.last_per_subject(&filters, up_to_seq);
-        if newest.len() > MULTI_LAST_MAX as u64 {
+        let Some(mut chosen) = stored.last_per_subject(&filters, up_to_seq, MULTI_LAST_MAX)? else {
             return Ok(Err(status(413, "Too Many Results")));
-        }
-        let chosen = Vec::from_iter(newest.iter().filter(|seq| *seq >= request.seq));
+        };
+        chosen.retain(|seq| *seq >= request.seq);
         if chosen.is_empty() {
             return Ok(Err(status(404, "No Results")));
         }
@@ -222,25 +215,25 @@ impl DirectGet {
 
     fn message(
         &mut self,
-        store: &dyn MessageStore,
+        stored: &Unexpired<'_>,
     ) -> Result<Option<StoredMessage>, messages::Error> {
         match &self.source {
-            Source::Exact(seq) => store.get(*seq),
-            Source::Last(subject) => last_message(store, subject),
+            Source::Exact(seq) => stored.get(*seq),
+            Source::Last(subject) => stored.last(subject),
             Source::Next(filters) => {
-                let Some(seq) = store.next_matching(filters, self.at.from_seq) else {
-                    return Ok(None);
-                };
                 // Read before advancing, so that the next call retries a failed read.
-                let message = store.get(seq)?;
-                self.at.from_seq = seq + 1;
+                let message = stored.first(filters, self.at.from_seq)?;
+                match &message {
+                    Some(message) => self.at.from_seq = message.seq + 1,
+                    None => self.at.num_pending = 0,
+                }
                 Ok(message)
             }
             // A selected message may have been removed since. Skip it and continue with the next.
             Source::Chosen(chosen) => {
                 let next = chosen.partition_point(|seq| *seq < self.at.from_seq);
                 for seq in &chosen[next..] {
-                    let message = store.get(*seq)?;
+                    let message = stored.get(*seq)?;
                     self.at.from_seq = seq + 1;
                     if message.is_some() {
                         return Ok(message);

@@ -1,7 +1,10 @@
+use std::sync::LazyLock;
+
 use messages::MemoryStore;
 
 use super::*;
 use crate::api::SUBJECTS_PAGE;
+use crate::stream::Timeline;
 
 /// Six messages of three subjects, one second apart; the third is deleted.
 fn store() -> MemoryStore {
@@ -29,12 +32,17 @@ fn store() -> MemoryStore {
     store
 }
 
+fn all(store: &MemoryStore) -> Unexpired<'_> {
+    static TIMELINE: LazyLock<Timeline> = LazyLock::new(Timeline::default);
+    Unexpired::all(store, &TIMELINE)
+}
+
 fn request(json: &str) -> MsgGetRequest {
     crate::json::parse(json.as_bytes()).unwrap()
 }
 
 fn get(json: &str) -> Result<u64, ApiError> {
-    match msg_get(&store(), &Timeline::default(), &request(json)) {
+    match msg_get(&all(&store()), &request(json)) {
         Ok(message) => Ok(message.seq),
         Err(ReadError::Api(error)) => Err(error),
         Err(ReadError::Store(error)) => panic!("{error}"),
@@ -77,7 +85,7 @@ fn a_message_is_found_by_sequence_subject_or_time() {
 
 #[test]
 fn a_message_is_given_in_base64() {
-    let message = msg_get(&store(), &Timeline::default(), &request(r#"{"seq":5}"#)).unwrap();
+    let message = msg_get(&all(&store()), &request(r#"{"seq":5}"#)).unwrap();
     let json = serde_json::to_string(&message).unwrap();
     let expected = concat!(
         r#"{"subject":"kv.b","seq":5,"hdrs":"TkFUUy8xLjANCks6IHYNCg0K","data":"djU=","#,
@@ -94,10 +102,10 @@ fn direct(json: &str) -> Vec<(String, String)> {
         Err(malformed) => return vec![text(malformed.reply())],
     };
     let mut replies = Vec::new();
-    match DirectGet::start(&store, &Timeline::default(), "KV", &request, 1000).unwrap() {
+    match DirectGet::start(&all(&store), "KV", &request, 1000).unwrap() {
         Err(only) => replies.push(text(only)),
         Ok(mut get) => {
-            while let Some(reply) = get.next(&store).unwrap() {
+            while let Some(reply) = get.next(&all(&store)).unwrap() {
                 replies.push(text(reply));
             }
         }
@@ -218,14 +226,18 @@ fn a_rewound_get_repeats_its_replies() {
         r#"{"seq":2,"batch":3}"#,
         r#"{"multi_last":["kv.*"]}"#,
     ] {
-        let get = DirectGet::start(&store, &Timeline::default(), "S", &request(json), 1 << 20);
+        let get = DirectGet::start(&all(&store), "S", &request(json), 1 << 20);
         let mut get = get.unwrap().unwrap();
         let mut replies = 0;
         while !get.is_done() {
             let position = get.position();
-            let rest = Vec::from_iter(std::iter::from_fn(|| get.next(&store).unwrap()));
+            let rest = Vec::from_iter(std::iter::from_fn(|| get.next(&all(&store)).unwrap()));
             get.rewind(position);
-            assert_eq!(get.next(&store).unwrap().as_ref(), rest.first(), "{json}");
+            assert_eq!(
+                get.next(&all(&store)).unwrap().as_ref(),
+                rest.first(),
+                "{json}"
+            );
             replies += 1;
         }
         assert_eq!(replies, direct(json).len(), "{json}");
@@ -241,7 +253,7 @@ fn too_many_subjects_are_refused() {
             .unwrap();
     }
     let wanted = parse_request(br#"{"multi_last":["k.*"]}"#, "").unwrap();
-    let refused = DirectGet::start(&store, &Timeline::default(), "KV", &wanted, 1000)
+    let refused = DirectGet::start(&all(&store), "KV", &wanted, 1000)
         .unwrap()
         .unwrap_err();
     assert_eq!(refused.headers, "NATS/1.0 413 Too Many Results\r\n\r\n");

@@ -37,6 +37,7 @@ impl StreamMachine {
         let source = StoreSource {
             store: &*self.store,
             timeline: &self.timeline,
+            deadlines: None,
             filters: &filters,
             gaps: Gaps::UNKNOWN,
             reach: &|_| Reach::Nobody,

@@ -13,6 +13,7 @@ use super::prefetch::MESSAGES_MAX;
 use crate::codec::{Damaged, Reader, Writer};
 use crate::command::Publish;
 use crate::config::StreamConfig;
+use crate::deadlines::{Deadlines, Moment, NEVER};
 use crate::timeline::Downtime;
 
 /// Most per-message TTLs in an encoded state.
@@ -28,8 +29,6 @@ const ID_SWEEP_DELAY_NS: i64 = 1_000_000_000;
 const AGE_PER_DELAY: i64 = 10;
 const AGE_DELAY_MIN_NS: i64 = 250_000_000;
 const AGE_DELAY_MAX_NS: i64 = 5_000_000_000;
-/// The deadline of a message that never expires.
-const NEVER: i64 = i64::MAX;
 
 /// The deadlines of messages with a per-message TTL. The stream's `max_age` also applies to them, unless the TTL is
 /// `never`.
@@ -128,6 +127,21 @@ impl Ttls {
 }
 
 impl StreamMachine {
+    /// Whether the stream has a `max_age`, or a message whose TTL can end.
+    pub fn has_deadlines(&self) -> bool {
+        self.config.max_age_ns > 0 || !self.ttls.by_deadline.is_empty()
+    }
+
+    /// The deadlines for serving messages. A stream without any returns `None`, and does not call `moment`.
+    pub fn deadlines(&self, moment: impl FnOnce() -> Moment) -> Option<Deadlines<'_>> {
+        self.has_deadlines().then(|| Deadlines {
+            max_age_ns: self.config.max_age_ns,
+            ttls: &self.ttls.by_seq,
+            timeline: &self.timeline,
+            moment: moment(),
+        })
+    }
+
     /// The earliest stream time at which a tick is needed to expire a message or ID, fire a schedule, or abandon a fast
     /// batch.
     pub fn next_expiry_ns(&self) -> Option<i64> {

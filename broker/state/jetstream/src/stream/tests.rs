@@ -4,6 +4,7 @@ mod consumers;
 mod copies;
 mod counters;
 mod dead_letters;
+mod deadlines;
 mod determinism;
 mod expiry_steps;
 mod fast;

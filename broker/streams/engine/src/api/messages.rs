@@ -104,7 +104,8 @@ impl Get {
         let replica = &*self.local.replica;
         let request = &self.request;
         let found = replica.read_messages(|machine| {
-            match read::msg_get(machine.store(), machine.timeline(), request) {
+            let stored = machine.unexpired(|| replica.moment(machine));
+            match read::msg_get(&stored, request) {
                 Ok(message) => Ok(Ok(message)),
                 Err(ReadError::Api(error)) => Ok(Err(error)),
                 Err(ReadError::Store(error)) => Err(error),

@@ -1,6 +1,7 @@
 //! The leader's clock for stream time. [`Timeline`] holds the replicated part of that time.
 
 use jetstream::command::Action;
+use jetstream::deadlines::Moment;
 use jetstream::stream::{CLOCK_TOLERANCE_NS, Timeline};
 
 use super::Reading;
@@ -24,12 +25,14 @@ pub struct StreamClock {
     accounted_ns: i64,
     /// Whether the stream is known to account for [`Reading::unverified_ns`].
     is_downtime_accounted: bool,
+    /// The time of the last command minus the steady time at which it was applied here.
+    applied_base_ns: Option<i64>,
 }
 
 impl StreamClock {
-    /// Resets the clock for a new leadership. The time since the last command is measured by the wall time, minus the
-    /// clock steps that the stream may not have recorded.
-    pub(crate) fn take_over(&mut self, timeline: &Timeline, now: Reading) {
+    /// The stream time at which a new leader would continue. The time since the last command is measured by the wall
+    /// time, minus the clock steps that the stream may not have recorded.
+    fn by_wall(&self, timeline: &Timeline, now: Reading) -> i64 {
         let by_wall_ns = now.wall_ns.saturating_sub(timeline.offset_ns());
         let idle_ns = by_wall_ns.saturating_sub(timeline.now_ns());
         let mut unverified_ns = now.stepped_ns - self.accounted_ns;
@@ -40,10 +43,15 @@ impl StreamClock {
             // A clock that was set back may have been corrected while no leader was running.
             unverified_ns = unverified_ns.max(timeline.set_back_ns());
         }
-        let time_ns = match unverified_ns.min(idle_ns) {
+        match unverified_ns.min(idle_ns) {
             ..=CLOCK_TOLERANCE_NS => by_wall_ns,
             unverified_ns => by_wall_ns - unverified_ns,
-        };
+        }
+    }
+
+    /// Resets the clock for a new leadership.
+    pub(crate) fn take_over(&mut self, timeline: &Timeline, now: Reading) {
+        let time_ns = self.by_wall(timeline, now);
         *self = StreamClock {
             base_ns: time_ns.saturating_sub(now.steady_ns),
             floor: (timeline.now_ns(), now.steady_ns),
@@ -57,6 +65,7 @@ impl StreamClock {
     /// Records that a command was applied. If its timestamp agrees with the wall time, the stream has accounted for all
     /// steps so far.
     pub(crate) fn applied(&mut self, timeline: &Timeline, now: Reading) {
+        self.applied_base_ns = Some(timeline.now_ns().saturating_sub(now.steady_ns));
         if timeline.wall_ns().abs_diff(now.wall_ns) <= CLOCK_TOLERANCE_NS.unsigned_abs() {
             self.accounted_ns = now.stepped_ns;
             self.is_downtime_accounted = true;
@@ -69,6 +78,20 @@ impl StreamClock {
         let at_least_ns = floor_ns.saturating_add((now.steady_ns - since_ns) / 2);
         let time_ns = now.steady_ns.saturating_add(self.base_ns);
         time_ns.max(at_least_ns)
+    }
+
+    /// The time at which a leader serves.
+    pub(crate) fn leader_moment(&self, now: Reading) -> Moment {
+        Moment::at(self.at(now))
+    }
+
+    /// The time at which a follower serves. It keeps advancing without a leader, even after a step back of the clock.
+    pub(crate) fn follower_moment(&self, timeline: &Timeline, now: Reading) -> Moment {
+        let at_least_ns = match self.applied_base_ns {
+            Some(base_ns) => base_ns.saturating_add(now.steady_ns),
+            None => timeline.now_ns(),
+        };
+        Moment::at(self.by_wall(timeline, now).max(at_least_ns))
     }
 
     /// How far the stream's timestamps are behind the wall time, negative if ahead; 0 within the tolerance.

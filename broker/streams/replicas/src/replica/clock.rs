@@ -1,7 +1,9 @@
-//! Keeps the timestamps of a stream that is led here in step with the broker's clock.
+//! A replica's stream time, which its leader keeps in step with the broker's clock.
 
 use consensus::{Group, ProposeError};
+use jetstream::StreamMachine;
 use jetstream::command::{Action, Restore};
+use jetstream::deadlines::Moment;
 
 use super::{Propose, Replica};
 use crate::activity::Duty;
@@ -11,6 +13,17 @@ impl Replica {
     pub fn now_ns(&self) -> i64 {
         let clock = self.role.clock.lock();
         clock.at(self.env.clock.read())
+    }
+
+    /// The time against which this replica checks deadlines when it serves, whatever its role.
+    pub fn moment(&self, machine: &StreamMachine) -> Moment {
+        let is_leader = self.is_leader();
+        let clock = *self.role.clock.lock();
+        let now = self.env.clock.read();
+        match is_leader {
+            true => clock.leader_moment(now),
+            false => clock.follower_moment(machine.timeline(), now),
+        }
     }
 
     /// Corrects the stream's clock if this replica leads. Returns how far the stream's timestamps still lag behind the

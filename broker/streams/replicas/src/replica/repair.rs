@@ -189,7 +189,7 @@ fn message(copy: MessageCopy) -> StoredMessage {
 pub fn repair_if_corrupt(replica: &Replica, error: &messages::Error) {
     if let Some(seq) = error.seq_to_repair() {
         request(replica, seq);
-    } else {
+    } else if !matches!(error, messages::Error::Withheld { .. }) {
         let (account, stream) = replica.key();
         tracing::error!(account, stream, %error, "cannot read the message store");
     }

@@ -9,6 +9,9 @@ use crate::consumer::source::MessageSource;
 
 use super::{Delivery, MAX_BLOCKED_KEYS, MAX_DEAD_LETTERS_WAITING};
 
+/// A pending message that has expired is checked again after this time, in case its deadline has moved meanwhile.
+const EXPIRED_RECHECK_NS: i64 = 1_000_000_000;
+
 /// A message to send.
 pub(super) struct Candidate {
     pub(super) pick: Pick,
@@ -39,7 +42,7 @@ impl Delivery {
         (&mut self.scheduler, context)
     }
 
-    /// The message to send next. Skips picked messages that were removed or have reached `max_deliver`.
+    /// The message to send next. Skips picked messages that were removed, have expired or have reached `max_deliver`.
     pub(super) fn next_candidate(
         &mut self,
         now_ns: i64,
@@ -70,6 +73,13 @@ impl Delivery {
             } else if let Some(delivered) = delivered
                 && let Some(message) = source.get(stream_seq)?
             {
+                if source.is_expired(&message)? {
+                    self.skip_expired(now_ns, pick, source);
+                    match self.budget.spend_on_fact() {
+                        true => continue,
+                        false => return Ok(Err(Wait::Turn)),
+                    }
+                }
                 return Ok(Ok(Candidate {
                     pick,
                     message,
@@ -83,6 +93,17 @@ impl Delivery {
             if !self.budget.spend_on_fact() {
                 return Ok(Err(Wait::Turn));
             }
+        }
+    }
+
+    /// Skips a message that has expired but is still stored. The command that carries the progress removes it first. A
+    /// pending message stays pending until then, so that it ends like any other that the stream removes.
+    fn skip_expired(&mut self, now_ns: i64, pick: Pick, source: &dyn MessageSource) {
+        let pending_seq = matches!(pick, Pick::Redelivery(_)).then_some(pick.stream_seq());
+        let (scheduler, mut cx) = self.scheduling(source);
+        scheduler.skip_stored(pick, &mut cx);
+        if let Some(stream_seq) = pending_seq {
+            self.set_due(stream_seq, now_ns.saturating_add(EXPIRED_RECHECK_NS));
         }
     }
 

@@ -234,6 +234,7 @@ impl Consumer {
         let source = StoreSource {
             gaps,
             reach: &reach,
+            deadlines: machine.deadlines(|| replica.moment(machine)),
             ..unattended(machine, &self.filters)
         };
         work(&mut self.delivery, &source)
@@ -257,6 +258,7 @@ fn unattended<'a>(machine: &'a StreamMachine, filters: &'a Filters) -> StoreSour
     StoreSource {
         store: machine.store(),
         timeline: machine.timeline(),
+        deadlines: None,
         filters,
         gaps: Gaps::UNKNOWN,
         reach: &|_| Reach::Ready,

@@ -99,7 +99,7 @@ impl Answer {
         let read = replica.try_serve(|machine| {
             let state = machine.store().state();
             let has_small_messages = state.bytes <= state.messages * PIECE_BYTES as u64;
-            has_small_messages.then(|| without_waiting(|| self.read(machine)).ok())?
+            has_small_messages.then(|| without_waiting(|| self.read(replica, machine)).ok())?
         });
         read.flatten().is_some()
     }
@@ -113,8 +113,9 @@ impl Answer {
             }
             let is_long =
                 self.get.is_none() && self.is_batch() && self.has_wildcards() && replica.is_large();
-            let read =
-                crate::blocking::run(is_long, || replica.serve(|machine| self.read(machine)));
+            let read = crate::blocking::run(is_long, || {
+                replica.serve(|machine| self.read(replica, machine))
+            });
             read.unwrap_or(Ok(Rest::Offline))
         };
         let mut read = without_waiting(&mut attempt);
@@ -137,21 +138,16 @@ impl Answer {
     }
 
     /// Reads the next piece. The next call continues where this one ended, even after an error.
-    fn read(&mut self, machine: &StreamMachine) -> Result<Rest, Error> {
-        let (store, stream) = (machine.store(), &machine.config().name);
+    fn read(&mut self, replica: &Replica, machine: &StreamMachine) -> Result<Rest, Error> {
+        let stored = machine.unexpired(|| replica.moment(machine));
+        let stream = &machine.config().name;
         let outgoing = |message: DirectReply| Outgoing {
             headers: message.headers,
             ..Outgoing::new(self.reply.clone(), message.payload)
         };
         let get = match &mut self.get {
             Some(get) => get,
-            None => match DirectGet::start(
-                store,
-                machine.timeline(),
-                stream,
-                &self.request,
-                RESPONSE_BYTES_MAX,
-            )? {
+            None => match DirectGet::start(&stored, stream, &self.request, RESPONSE_BYTES_MAX)? {
                 Ok(get) => self.get.insert(get),
                 Err(refusal) => {
                     self.piece.push(outgoing(refusal));
@@ -164,7 +160,7 @@ impl Answer {
         }
         let mut size_bytes = 0;
         while size_bytes < PIECE_BYTES || get.is_done() {
-            let message = match get.next(store) {
+            let message = match get.next(&stored) {
                 Ok(Some(message)) => outgoing(message),
                 Ok(None) => return Ok(Rest::Nothing),
                 Err(Error::Cold(_)) if !self.piece.is_empty() => break,

@@ -98,6 +98,10 @@ impl MessageSource for Stream {
         Ok(self.messages.get(&seq).cloned())
     }
 
+    fn is_expired(&self, _: &StoredMessage) -> Result<bool, Error> {
+        Ok(false)
+    }
+
     fn count_matching(&self, from_seq: u64) -> u64 {
         self.matching(from_seq).count() as u64
     }

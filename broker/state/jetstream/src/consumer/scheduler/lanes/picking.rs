@@ -1,6 +1,7 @@
 //! Picks the next message from the queues or at the cursor, and notes its delivery.
 
 use super::{LaneScheduler, Status, first_place};
+use crate::consumer::progress::{Fact, LaneKey};
 use crate::consumer::scheduler::cursor::Cursor;
 use crate::consumer::scheduler::queues::{Choice, Entry, Kind, Place};
 use crate::consumer::scheduler::{Admission, Context, Pick, Sent, Wait};
@@ -128,6 +129,28 @@ impl LaneScheduler {
         };
         cursor.report(cx);
         outcome
+    }
+
+    /// Moves a lane past its picked head, which is not sent.
+    pub(in crate::consumer::scheduler) fn skip_head(
+        &mut self,
+        lane: &LaneKey,
+        stream_seq: u64,
+        next_seq: Option<u64>,
+        cx: &mut Context<'_>,
+    ) {
+        let source = cx.source;
+        let subject = source.subject_of(stream_seq).unwrap_or_default();
+        let place = first_place(&self.settings, stream_seq, subject);
+        self.queues.remove(self.settings.tenant_of(subject), place);
+        self.groups.head_left(subject);
+        self.waiting = self.waiting.saturating_sub(1);
+        self.advance(lane, next_seq);
+        cx.record(Fact::HeadSkipped {
+            stream_seq,
+            next_seq,
+        });
+        self.queue_head(lane, source);
     }
 
     /// Notes that the picked message is being sent.

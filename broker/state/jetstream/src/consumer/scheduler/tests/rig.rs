@@ -79,6 +79,7 @@ fn source(machine: &StreamMachine) -> StoreSource<'_> {
     StoreSource {
         store: machine.store(),
         timeline: machine.timeline(),
+        deadlines: None,
         filters: &machine.consumers().get(NAME).unwrap().filters,
         gaps: Gaps::UNKNOWN,
         reach: &|_| Reach::Ready,
@@ -127,7 +128,12 @@ impl Rig {
     pub(super) fn with<T>(&mut self, work: impl FnOnce(&mut Delivery, &StoreSource<'_>) -> T) -> T {
         let leader = self.leader.as_mut().unwrap();
         leader.delivery.set_lane_memory(self.lane_memory);
-        let result = work(&mut leader.delivery, &source(&self.machine));
+        let moment = crate::deadlines::Moment::at(self.now_ns);
+        let source = StoreSource {
+            deadlines: self.machine.deadlines(|| moment),
+            ..source(&self.machine)
+        };
+        let result = work(&mut leader.delivery, &source);
         let progress = std::iter::from_fn(|| leader.delivery.take_progress());
         let progress = progress.map(|it| Progress::decode(it.encode()).unwrap());
         leader.proposed.extend(progress);

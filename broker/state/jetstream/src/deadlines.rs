@@ -1,0 +1,101 @@
+//! Decides whether a stored message may still be served. Every get and every delivery applies this rule.
+//!
+//! It gives the result that a command at the same time would have, so the removal of an expired message only reclaims
+//! its space. Applying a command never uses it, because it depends on the clock of one broker.
+
+use std::collections::BTreeMap;
+
+use messages::{Error, MessageStore, StoredMessage};
+
+use crate::timeline::{Downtime, Timeline};
+
+/// The deadline of a message that never expires.
+pub(crate) const NEVER: i64 = i64::MAX;
+
+/// The time at which a replica serves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Moment {
+    /// Stream time.
+    pub now_ns: i64,
+    /// A downtime that may come from a wrong clock, and is not part of `now_ns`.
+    pub unconfirmed: Option<Downtime>,
+}
+
+impl Moment {
+    pub fn at(now_ns: i64) -> Moment {
+        Moment {
+            now_ns,
+            unconfirmed: None,
+        }
+    }
+}
+
+/// The deadlines of a stream's messages, seen at one moment.
+#[derive(Clone, Copy)]
+pub struct Deadlines<'a> {
+    /// 0 if the stream has no `max_age`.
+    pub(crate) max_age_ns: i64,
+    /// The deadlines of the messages that have a TTL, by sequence.
+    pub(crate) ttls: &'a BTreeMap<u64, i64>,
+    pub(crate) timeline: &'a Timeline,
+    pub(crate) moment: Moment,
+}
+
+impl Deadlines<'_> {
+    /// Whether a message has reached its TTL or the stream's `max_age`.
+    ///
+    /// # Errors
+    /// [`Error::Withheld`] if that depends on an unconfirmed downtime.
+    pub(crate) fn is_expired(&self, message: &StoredMessage) -> Result<bool, Error> {
+        let seq = message.seq;
+        let deadline_ns = self.deadline_ns(message);
+        let left_ns = deadline_ns.saturating_sub(self.moment.now_ns);
+        match self.moment.unconfirmed {
+            _ if left_ns <= 0 => Ok(true),
+            Some(downtime) if seq < downtime.before_seq && left_ns <= downtime.length_ns => {
+                Err(Error::Withheld { seq })
+            }
+            _ => Ok(false),
+        }
+    }
+
+    fn deadline_ns(&self, message: &StoredMessage) -> i64 {
+        let ttl_ns = self.ttls.get(&message.seq).copied();
+        if self.max_age_ns == 0 || ttl_ns == Some(NEVER) {
+            return ttl_ns.unwrap_or(NEVER);
+        }
+        let stored_ns = self.timeline.stored_at(message.seq, message.time_ns);
+        let aged_ns = stored_ns.saturating_add(self.max_age_ns);
+        aged_ns.min(ttl_ns.unwrap_or(NEVER))
+    }
+
+    /// Whether a message has reached its TTL. This reads no message.
+    pub(crate) fn is_past_ttl(&self, seq: u64) -> bool {
+        let deadline_ns = self.ttls.get(&seq);
+        deadline_ns.is_some_and(|it| *it <= self.moment.now_ns)
+    }
+
+    /// The sequence below which all messages have reached `max_age`.
+    pub(crate) fn aged_below(&self, store: &dyn MessageStore) -> Result<u64, Error> {
+        if self.max_age_ns == 0 {
+            return Ok(0);
+        }
+        let youngest_ns = self.moment.now_ns.saturating_sub(self.max_age_ns);
+        let first_seq = store.state().first_seq;
+        if self.timeline.stored_at(first_seq, store.first_time_ns()) > youngest_ns {
+            return Ok(0);
+        }
+        self.timeline
+            .seq_stored_since(store, youngest_ns.saturating_add(1))
+    }
+
+    /// The messages from `from_seq` to below `end_seq` that are exempt from `max_age`, ascending.
+    pub(crate) fn exempt(
+        &self,
+        from_seq: u64,
+        end_seq: u64,
+    ) -> impl DoubleEndedIterator<Item = u64> {
+        let within = self.ttls.range(from_seq..end_seq.max(from_seq));
+        within.filter_map(|(seq, deadline_ns)| (*deadline_ns == NEVER).then_some(*seq))
+    }
+}
