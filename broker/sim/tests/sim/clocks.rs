@@ -6,6 +6,7 @@ use consensus::NodeId;
 use engine::bus::Outgoing;
 use engine::clock::Clock;
 use jetstream::StreamMachine;
+use jetstream::read::{self, ReadError};
 use jetstream::timestamp::Timestamp;
 use serde_json::{Value, json};
 use sim::broker::ACCOUNT;
@@ -476,6 +477,39 @@ fn a_broker_that_starts_with_its_clock_ahead_removes_nothing() {
             others().for_each(|node| site.cluster.start(node));
             site.until_led().await;
             site.expect_expiry(sent, MAX_AGE, SETTLE).await;
+        });
+    }
+}
+
+#[test]
+fn the_first_broker_up_withholds_what_may_have_expired_until_peers_confirm_its_clock() {
+    for is_clock_right in [true, false] {
+        play(3, -DAY, async |site| {
+            let holder = site.keep_one_replica().await;
+            let sent = site.publish().await;
+            let others = || NODES.into_iter().filter(|node| *node != holder);
+            for node in others() {
+                site.cluster.crash(node).await;
+                site.set_clock(node, if is_clock_right { 0 } else { -DAY });
+            }
+            site.restart_one(holder, 0).await;
+            let local = site.engine(holder).replica(ACCOUNT, STREAM);
+            let local = local.expect("a replica");
+            let body = json!({ "seq": sent.seq }).to_string();
+            let request = read::parse_request(body.as_bytes(), "").expect("a request");
+            let get = || {
+                local.replica.read(|machine| {
+                    let stored = machine.unexpired(|| local.replica.moment(machine));
+                    read::msg_get(&stored, &request)
+                })
+            };
+            sleep(SETTLE).await;
+            assert!(matches!(get(), Err(ReadError::Store(_))));
+            others().for_each(|node| site.cluster.start(node));
+            sleep(SETTLE).await;
+            assert_eq!(get().is_ok(), !is_clock_right);
+            let is_stored = local.replica.read(|it| it.store().contains(sent.seq));
+            assert_eq!(is_stored, !is_clock_right);
         });
     }
 }

@@ -51,6 +51,17 @@ impl Clock for SystemClock {
     }
 }
 
+/// The comparison of the clock with those of peers after a start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PeerCheck {
+    #[default]
+    Unneeded,
+    /// No peer has responded yet, so the downtime is neither confirmed nor refuted.
+    Open,
+    /// Holds the time that the peers trust minus the steady time.
+    Done { skew_ns: i64 },
+}
+
 /// The time at one moment, in nanoseconds.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Reading {
@@ -62,6 +73,7 @@ pub struct Reading {
     pub stepped_ns: i64,
     /// The part of the apparent downtime before this start that may be a clock error.
     pub unverified_ns: i64,
+    pub peer_check: PeerCheck,
     /// The part of the wall time that comes from forward steps which are not trusted yet (on probation).
     pub doubt_ns: i64,
     /// Whether the wall time comes from the peers, because they outvoted this broker's clock.
@@ -110,6 +122,7 @@ struct State {
     skew_ns: i64,
     stepped_ns: i64,
     unverified_ns: i64,
+    peer_check: PeerCheck,
     /// The highest skew that was trusted before a clock step, in this run or an earlier one.
     highest_skew_ns: i64,
     /// The skew before a forward step, and the monotonic time at which its probation ends.
@@ -266,6 +279,7 @@ impl SteadyClock {
             steady_ns: state.steady_ns,
             stepped_ns: state.stepped_ns,
             unverified_ns: state.unverified_ns,
+            peer_check: state.peer_check,
             doubt_ns: state.doubt_ns(),
             is_outvoted: state.is_outvoted,
         };
@@ -325,12 +339,21 @@ impl SteadyClock {
         let now = self.read();
         let unverified_ns = now.wall_ns.saturating_sub(trusted_ns);
         let is_verified = unverified_ns <= CLOCK_TOLERANCE_NS;
-        self.change().unverified_ns = match is_verified {
+        let skew_ns = trusted_ns.saturating_sub(now.steady_ns);
+        let mut state = self.change();
+        state.peer_check = PeerCheck::Done { skew_ns };
+        state.unverified_ns = match is_verified {
             true => 0,
             // Forward steps are already excluded through `stepped_ns`.
             false => (unverified_ns - now.stepped_ns).max(0),
         };
         is_verified
+    }
+
+    /// Marks the time since the last run as unverified, until peers respond. Call it only before streams are opened.
+    pub fn await_peers(&self, recorded_ns: i64) {
+        self.verify_downtime(recorded_ns);
+        self.change().peer_check = PeerCheck::Open;
     }
 
     /// Trusts all steps so far, because peers have confirmed the time. Call it only before streams are opened.

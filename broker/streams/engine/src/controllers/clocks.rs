@@ -92,7 +92,11 @@ impl ClockMonitor {
             Ok(_) => {}
             Err(_) => {
                 if let Some(recorded_ns) = read_ns(env, FILE) {
-                    env.clock.verify_downtime(recorded_ns);
+                    tracing::info!(
+                        "no peer has confirmed the time yet; \
+                         messages that may have expired during the downtime are kept, but not served"
+                    );
+                    env.clock.await_peers(recorded_ns);
                     votes.is_downtime_open = true;
                 }
             }
@@ -121,8 +125,7 @@ impl ClockMonitor {
     pub(crate) async fn run(self, votes: Votes) {
         let is_downtime_open = votes.is_downtime_open;
         let verify_downtime = async {
-            // Verify the downtime once a peer is up. That is early enough for replicated streams, which cannot elect a
-            // leader before.
+            // Verify the downtime once a peer is up. Streams that are led by then count it in `follow_clock`.
             if is_downtime_open {
                 let trusted_ns = self.query_peers(&mut Votes::default()).await;
                 self.env.clock.verify_downtime(trusted_ns);

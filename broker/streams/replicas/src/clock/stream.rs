@@ -1,10 +1,11 @@
 //! The leader's clock for stream time. [`Timeline`] holds the replicated part of that time.
 
+use jetstream::StreamMachine;
 use jetstream::command::Action;
 use jetstream::deadlines::Moment;
-use jetstream::stream::{CLOCK_TOLERANCE_NS, Timeline};
+use jetstream::stream::{CLOCK_TOLERANCE_NS, Downtime, Timeline};
 
-use super::Reading;
+use super::{PeerCheck, Reading};
 
 /// The clock of one stream replica. It runs with the steady time, and turns steps of the wall time into
 /// [`Action::SetClock`].
@@ -27,6 +28,16 @@ pub struct StreamClock {
     is_downtime_accounted: bool,
     /// The time of the last command minus the steady time at which it was applied here.
     applied_base_ns: Option<i64>,
+    uncounted: Option<Uncounted>,
+}
+
+/// A downtime that this leadership left out of the stream time, because no peer was there to confirm it.
+#[derive(Clone, Copy, Debug)]
+struct Uncounted {
+    downtime: Downtime,
+    /// The wall time minus the steady time when the downtime was measured.
+    skew_ns: i64,
+    is_proposed: bool,
 }
 
 impl StreamClock {
@@ -49,15 +60,45 @@ impl StreamClock {
         }
     }
 
+    /// The downtime that peers may still confirm, beyond the stream time `time_ns`.
+    fn open_downtime(
+        &self,
+        machine: &StreamMachine,
+        now: Reading,
+        time_ns: i64,
+    ) -> Option<Downtime> {
+        if now.peer_check != PeerCheck::Open || !machine.has_deadlines() {
+            return None;
+        }
+        let verified = Reading {
+            unverified_ns: 0,
+            ..now
+        };
+        let length_ns = self
+            .by_wall(machine.timeline(), verified)
+            .saturating_sub(time_ns);
+        (length_ns > 0).then(|| Downtime {
+            before_seq: machine.store().last_seq() + 1,
+            length_ns,
+        })
+    }
+
     /// Resets the clock for a new leadership.
-    pub(crate) fn take_over(&mut self, timeline: &Timeline, now: Reading) {
+    pub(crate) fn take_over(&mut self, machine: &StreamMachine, now: Reading) {
+        let timeline = machine.timeline();
         let time_ns = self.by_wall(timeline, now);
+        let downtime = self.open_downtime(machine, now, time_ns);
         *self = StreamClock {
             base_ns: time_ns.saturating_sub(now.steady_ns),
             floor: (timeline.now_ns(), now.steady_ns),
             offset_ns: timeline.offset_ns(),
             is_set: timeline.is_set(),
             is_due: now.doubt_ns > 0 && timeline.doubted_until_ns().is_none(),
+            uncounted: downtime.map(|downtime| Uncounted {
+                downtime,
+                skew_ns: now.wall_ns.saturating_sub(now.steady_ns),
+                is_proposed: false,
+            }),
             ..*self
         };
     }
@@ -82,16 +123,50 @@ impl StreamClock {
 
     /// The time at which a leader serves.
     pub(crate) fn leader_moment(&self, now: Reading) -> Moment {
-        Moment::at(self.at(now))
+        Moment {
+            now_ns: self.at(now),
+            unconfirmed: self.uncounted.map(|it| it.downtime),
+        }
     }
 
     /// The time at which a follower serves. It keeps advancing without a leader, even after a step back of the clock.
-    pub(crate) fn follower_moment(&self, timeline: &Timeline, now: Reading) -> Moment {
+    pub(crate) fn follower_moment(&self, machine: &StreamMachine, now: Reading) -> Moment {
+        let timeline = machine.timeline();
         let at_least_ns = match self.applied_base_ns {
             Some(base_ns) => base_ns.saturating_add(now.steady_ns),
             None => timeline.now_ns(),
         };
-        Moment::at(self.by_wall(timeline, now).max(at_least_ns))
+        let now_ns = self.by_wall(timeline, now).max(at_least_ns);
+        Moment {
+            now_ns,
+            unconfirmed: self.open_downtime(machine, now, now_ns),
+        }
+    }
+
+    /// Once peers have responded, takes the part of the uncounted downtime that their time confirms. Report the outcome
+    /// to [`StreamClock::end_downtime`] or [`StreamClock::retry_downtime`].
+    pub(crate) fn take_confirmed(&mut self, now: Reading) -> Option<Downtime> {
+        let uncounted = self.uncounted.as_mut().filter(|it| !it.is_proposed)?;
+        let PeerCheck::Done { skew_ns } = now.peer_check else {
+            return None;
+        };
+        uncounted.is_proposed = true;
+        let ahead_ns = uncounted.skew_ns.saturating_sub(skew_ns).max(0);
+        Some(Downtime {
+            length_ns: uncounted.downtime.length_ns.saturating_sub(ahead_ns).max(0),
+            ..uncounted.downtime
+        })
+    }
+
+    pub(crate) fn end_downtime(&mut self) {
+        self.uncounted = None;
+    }
+
+    /// Makes the confirmed downtime due again, because the stream did not accept it.
+    pub(crate) fn retry_downtime(&mut self) {
+        if let Some(uncounted) = &mut self.uncounted {
+            uncounted.is_proposed = false;
+        }
     }
 
     /// How far the stream's timestamps are behind the wall time, negative if ahead; 0 within the tolerance.
@@ -134,6 +209,6 @@ impl StreamClock {
     /// Whether nothing is left to correct until the broker's clock steps.
     pub(crate) fn is_settled(&self, timeline: &Timeline, now: Reading) -> bool {
         let is_applied = (timeline.offset_ns(), timeline.is_set()) == (self.offset_ns, self.is_set);
-        is_applied && !self.is_due && self.lag_ns(now) == 0
+        is_applied && !self.is_due && self.uncounted.is_none() && self.lag_ns(now) == 0
     }
 }

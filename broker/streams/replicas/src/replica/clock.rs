@@ -7,6 +7,7 @@ use jetstream::deadlines::Moment;
 
 use super::{Propose, Replica};
 use crate::activity::Duty;
+use crate::level::Feature;
 
 impl Replica {
     /// The stream time, valid while this replica leads. All timers of the stream and its consumers use it.
@@ -22,7 +23,7 @@ impl Replica {
         let now = self.env.clock.read();
         match is_leader {
             true => clock.leader_moment(now),
-            false => clock.follower_moment(machine.timeline(), now),
+            false => clock.follower_moment(machine, now),
         }
     }
 
@@ -35,6 +36,7 @@ impl Replica {
         self.read(|machine| self.role.clock.lock().repeat_unless_in(machine.timeline()));
         // The next call repeats a correction that fails.
         self.correct_clock(Group::propose, &Action::Tick).ok();
+        self.count_downtime();
         self.read(|machine| {
             let clock = self.role.clock.lock();
             let now = self.env.clock.read();
@@ -43,6 +45,28 @@ impl Replica {
             }
             clock.lag_ns(now)
         })
+    }
+
+    /// Adds the downtime before this leadership to the age of messages, as far as peers have confirmed it by now.
+    fn count_downtime(&self) {
+        let confirmed = self.role.clock.lock().take_confirmed(self.env.clock.read());
+        let Some((downtime, replica)) = confirmed.zip(self.this()) else {
+            return;
+        };
+        if downtime.length_ns == 0 || !self.env.level.has(Feature::ConfirmedDowntime) {
+            return self.role.clock.lock().end_downtime();
+        }
+        tokio::spawn(async move {
+            match replica.request(Action::CountDowntime(downtime)).await {
+                Some(Err(_)) => replica.role.clock.lock().retry_downtime(),
+                // An unknown outcome is not repeated, because counting twice would remove messages early.
+                Some(Ok(_)) | None => replica.role.clock.lock().end_downtime(),
+            }
+            // The leader's next tick is due earlier now.
+            if let Some(mailbox) = replica.role.mailbox() {
+                mailbox.wake.notify_one();
+            }
+        });
     }
 
     /// Proposes the correction that must precede `next`, if one is due. Returns the stream time for `next`.

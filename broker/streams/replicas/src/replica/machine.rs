@@ -50,7 +50,7 @@ impl Machine for Replica {
             self.log.proposals.lock().forget_all();
             self.read(|machine| {
                 let mut clock = self.role.clock.lock();
-                clock.take_over(machine.timeline(), self.env.clock.read());
+                clock.take_over(machine, self.env.clock.read());
             });
         });
     }
