@@ -118,6 +118,8 @@ pub enum Action {
     Archive(archive::Change),
     /// Only advances stream time, so that messages expire on an idle stream.
     Tick,
+    /// From this command on, a schedule whose message the full stream refuses fires again.
+    RetrySchedules,
     /// The next sequences belong to the [epoch](crate::lineage) with this ID.
     BeginEpoch(u64),
     /// The leader's clock has stepped.

@@ -177,9 +177,11 @@ impl StreamMachine {
     ) -> Result<(), ApplyError> {
         let before = self.check_before(index)?;
         self.applied_index = index;
-        if let Action::BeginEpoch(id) = command.action {
-            // Begin the epoch first, because expiry and schedules can store messages that belong to it.
-            self.begin_epoch(id);
+        // These come first, because they affect the messages that expiry and schedules store.
+        match command.action {
+            Action::BeginEpoch(id) => self.begin_epoch(id),
+            Action::RetrySchedules => self.begin_schedule_retries(),
+            _ => {}
         }
         self.follow_time(command)?;
         if !matches!(command.action, Action::Tick) {
@@ -217,7 +219,7 @@ impl StreamMachine {
             Action::ConsumerProgress(progress) => {
                 self.consumer_progress(progress, &mut changes, effects)?
             }
-            Action::Tick => {}
+            Action::Tick | Action::RetrySchedules => {}
             Action::BeginEpoch(_) => effects.push(Effect::Answered(Ok(Answer::EpochBegun))),
             Action::SetClock { .. } => effects.push(Effect::ClockSet),
             action => {

@@ -11,6 +11,10 @@ use crate::lineage::Lineage;
 /// The key of the stream's own lineage in the position table. It is not a valid stream name, so it cannot clash.
 pub(crate) const OWN_KEY: &str = ".";
 
+/// The values of [`StreamMachine::rules`]. Each includes the lower ones.
+const LEVEL_3_RULES: u64 = 1;
+const SCHEDULE_RETRY_RULES: u64 = 2;
+
 /// The key of an origin's lineage in the position table. The entry is dropped together with the origin's gaps.
 pub(crate) fn origin_key(source: &str) -> String {
     format!(">>>>{source}")
@@ -63,13 +67,30 @@ impl StreamMachine {
     pub(super) fn begin_epoch(&mut self, id: u64) {
         let mut lineage = self.own_lineage();
         lineage.begin_epoch(id, self.store.last_seq());
-        self.copied.insert(OWN_KEY.to_owned(), entry(&lineage, 1));
+        let rules = self.rules().max(LEVEL_3_RULES);
+        self.copied
+            .insert(OWN_KEY.to_owned(), entry(&lineage, rules));
     }
 
-    /// Whether an epoch has begun in this log, which proves that all replicas apply the rules of feature level 3. The
-    /// flag is stored in the `seq` of the `OWN_KEY` entry, and is not carried over by moves or backups.
+    pub(super) fn begin_schedule_retries(&mut self) {
+        let own = entry(&self.own_lineage(), SCHEDULE_RETRY_RULES);
+        self.copied.insert(OWN_KEY.to_owned(), own);
+    }
+
+    /// Which rules this log has proved that all replicas apply. The number is stored in the `seq` of the `OWN_KEY`
+    /// entry, and is not carried over by moves or backups.
+    pub(super) fn rules(&self) -> u64 {
+        self.copied.get(OWN_KEY).map_or(0, |own| own.seq)
+    }
+
+    /// Whether the log has had an [`Action::RetrySchedules`](crate::command::Action::RetrySchedules).
+    pub fn retries_schedules(&self) -> bool {
+        self.rules() >= SCHEDULE_RETRY_RULES
+    }
+
+    /// Whether an epoch has begun in this log, which proves that all replicas apply the rules of feature level 3.
     pub(super) fn has_level_3_rules(&self) -> bool {
-        self.copied.get(OWN_KEY).is_some_and(|own| own.seq > 0)
+        self.rules() >= LEVEL_3_RULES
     }
 
     /// The lineage that the mirror or source with this key has copied.

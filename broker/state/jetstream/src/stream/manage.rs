@@ -67,6 +67,7 @@ impl StreamMachine {
             | Action::ConsumerProgress(_)
             | Action::SetClock { .. }
             | Action::BeginEpoch(_)
+            | Action::RetrySchedules
             | Action::Tick => {
                 unreachable!("apply carries these out itself")
             }

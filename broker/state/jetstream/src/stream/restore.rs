@@ -103,7 +103,7 @@ impl StreamMachine {
                 identity,
             } => {
                 let seq = match source == super::lineages::OWN_KEY {
-                    true => u64::from(self.has_level_3_rules()),
+                    true => self.rules(),
                     false => *seq,
                 };
                 let identity = identity.clone();
