@@ -141,7 +141,19 @@ impl StreamMachine {
         changes: &mut Changes,
         effects: &mut Vec<Effect>,
     ) -> Result<PubAck, Refusal> {
-        match self.judge(message, origin, &Ahead::default())? {
+        self.publish_after(&Ahead::default(), message, origin, changes, effects)
+    }
+
+    /// Publishes a message that is validated against the stream plus the effects in `ahead`.
+    pub(super) fn publish_after(
+        &mut self,
+        ahead: &Ahead,
+        message: &Publish,
+        origin: Origin,
+        changes: &mut Changes,
+        effects: &mut Vec<Effect>,
+    ) -> Result<PubAck, Refusal> {
+        match self.judge(message, origin, ahead)? {
             Err(Seen(seq)) => Ok(PubAck {
                 seq,
                 duplicate: true,

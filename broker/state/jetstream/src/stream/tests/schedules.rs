@@ -227,3 +227,63 @@ fn an_empty_time_zone_is_refused_from_the_first_epoch() {
         Err(ApiError::MESSAGE_SCHEDULES_TIME_ZONE_INVALID)
     );
 }
+
+/// A schedule in a stream that refuses its message, because the target holds the one message that it may have.
+fn blocked(pattern: &str, retries: bool) -> Fixture {
+    let mut stream = schedules();
+    let config = StreamConfig {
+        discard: Discard::New,
+        discard_new_per_subject: true,
+        max_msgs_per_subject: 1,
+        ..stream.machine.config().clone()
+    };
+    stream.apply(Action::UpdateConfig(Box::new(config)));
+    if retries {
+        stream.apply(Action::RetrySchedules);
+    }
+    stream.apply(Action::BeginEpoch(1));
+    stream.put("t.1");
+    stream.schedule(pattern, &[TARGET]).unwrap();
+    stream
+}
+
+#[test]
+fn a_refused_message_is_retried_until_there_is_space() {
+    for pattern in ["@at 2026-01-01T01:00:00Z", "@every 1h", "@hourly"] {
+        let mut stream = blocked(pattern, true);
+        assert_eq!(stream.tick(), "2026-01-01T01:00:00Z");
+        assert_eq!(stream.tick(), "2026-01-01T01:00:01Z");
+        assert_eq!(stream.seqs(), [1, 2]);
+        stream.apply(Action::DeleteMsg {
+            seq: 1,
+            no_erase: true,
+        });
+        assert_eq!(stream.tick(), "2026-01-01T01:00:02Z");
+        assert_eq!(stream.last("t.1").unwrap().1, "body", "{pattern}");
+        assert_eq!(stream.last("s.1").is_none(), pattern.starts_with("@at"));
+    }
+}
+
+#[test]
+fn a_log_without_the_retry_entry_drops_a_refused_message() {
+    let mut stream = blocked("@at 2026-01-01T01:00:00Z", false);
+    stream.tick();
+    assert_eq!(stream.seqs(), [1]);
+}
+
+#[test]
+fn the_last_message_of_a_schedule_takes_its_place_in_a_full_stream() {
+    let mut stream = schedules();
+    let config = StreamConfig {
+        discard: Discard::New,
+        max_msgs: 1,
+        ..stream.machine.config().clone()
+    };
+    stream.apply(Action::UpdateConfig(Box::new(config)));
+    stream.apply(Action::RetrySchedules);
+    stream
+        .schedule("@at 2026-01-01T01:00:00Z", &[TARGET])
+        .unwrap();
+    stream.tick();
+    assert_eq!(stream.seqs(), [2]);
+}
