@@ -120,6 +120,8 @@ pub enum Action {
     Tick,
     /// From this command on, a schedule whose message the full stream refuses fires again.
     RetrySchedules,
+    /// From this command on, the rules of leases in buckets apply. This includes `RetrySchedules`.
+    BeginLeases,
     /// The next sequences belong to the [epoch](crate::lineage) with this ID.
     BeginEpoch(u64),
     /// The leader's clock has stepped.

@@ -181,6 +181,7 @@ impl StreamMachine {
         match command.action {
             Action::BeginEpoch(id) => self.begin_epoch(id),
             Action::RetrySchedules => self.begin_schedule_retries(),
+            Action::BeginLeases => self.begin_lease_rules(),
             _ => {}
         }
         self.follow_time(command)?;
@@ -219,7 +220,7 @@ impl StreamMachine {
             Action::ConsumerProgress(progress) => {
                 self.consumer_progress(progress, &mut changes, effects)?
             }
-            Action::Tick | Action::RetrySchedules => {}
+            Action::Tick | Action::RetrySchedules | Action::BeginLeases => {}
             Action::BeginEpoch(_) => effects.push(Effect::Answered(Ok(Answer::EpochBegun))),
             Action::SetClock { .. } => effects.push(Effect::ClockSet),
             action => {

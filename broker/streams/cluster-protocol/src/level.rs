@@ -67,6 +67,8 @@ features! {
         ConfirmedDowntime,
         /// A log entry makes a stream retry the scheduled messages that it refuses while it is full.
         ScheduleRetries,
+        /// A log entry makes a stream inherit TTLs and accept touches.
+        BucketLeases,
     }
 }
 

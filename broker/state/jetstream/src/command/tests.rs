@@ -130,6 +130,7 @@ fn every_command_is_read_back() {
         Action::Tick,
         Action::SetTtls(vec![(1, 5), (7, i64::MAX)]),
         Action::RetrySchedules,
+        Action::BeginLeases,
         Action::CountDowntime(Downtime {
             before_seq: 7,
             length_ns: 5,

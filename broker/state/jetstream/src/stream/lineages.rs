@@ -14,6 +14,7 @@ pub(crate) const OWN_KEY: &str = ".";
 /// The values of [`StreamMachine::rules`]. Each includes the lower ones.
 const LEVEL_3_RULES: u64 = 1;
 const SCHEDULE_RETRY_RULES: u64 = 2;
+const LEASE_RULES: u64 = 3;
 
 /// The key of an origin's lineage in the position table. The entry is dropped together with the origin's gaps.
 pub(crate) fn origin_key(source: &str) -> String {
@@ -73,7 +74,15 @@ impl StreamMachine {
     }
 
     pub(super) fn begin_schedule_retries(&mut self) {
-        let own = entry(&self.own_lineage(), SCHEDULE_RETRY_RULES);
+        self.raise_rules(SCHEDULE_RETRY_RULES);
+    }
+
+    pub(super) fn begin_lease_rules(&mut self) {
+        self.raise_rules(LEASE_RULES);
+    }
+
+    fn raise_rules(&mut self, rules: u64) {
+        let own = entry(&self.own_lineage(), self.rules().max(rules));
         self.copied.insert(OWN_KEY.to_owned(), own);
     }
 
@@ -86,6 +95,11 @@ impl StreamMachine {
     /// Whether the log has had an [`Action::RetrySchedules`](crate::command::Action::RetrySchedules).
     pub fn retries_schedules(&self) -> bool {
         self.rules() >= SCHEDULE_RETRY_RULES
+    }
+
+    /// Whether the log has had an [`Action::BeginLeases`](crate::command::Action::BeginLeases).
+    pub fn has_lease_rules(&self) -> bool {
+        self.rules() >= LEASE_RULES
     }
 
     /// Whether an epoch has begun in this log, which proves that all replicas apply the rules of feature level 3.

@@ -68,6 +68,7 @@ impl StreamMachine {
             | Action::SetClock { .. }
             | Action::BeginEpoch(_)
             | Action::RetrySchedules
+            | Action::BeginLeases
             | Action::Tick => {
                 unreachable!("apply carries these out itself")
             }
