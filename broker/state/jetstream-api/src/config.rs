@@ -220,6 +220,12 @@ impl StreamConfig {
             .is_some_and(|value| value == "true")
     }
 
+    pub fn allows_leases(&self) -> bool {
+        self.metadata
+            .get(crate::keys::LEASES)
+            .is_some_and(|value| value == "true")
+    }
+
     /// Every subject, filter, destination and prefix in the configuration. Those that are unset may be empty.
     pub fn all_subjects(&self) -> impl Iterator<Item = &String> {
         let origins = || self.mirror.iter().chain(&self.sources);

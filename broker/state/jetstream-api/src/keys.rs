@@ -32,6 +32,8 @@ pub const DENY_PURGE: &str = "weir.dev/deny-purge";
 
 /// If this is `true`, a stream's replicas serve direct gets without contacting the leader.
 pub const STALE_READS: &str = "weir.dev/stale-reads";
+/// If this is `true`, a write inherits the TTL of the value that it replaces, and a touch extends it.
+pub const LEASES: &str = "weir.dev/leases";
 pub const MESSAGE_RATE: &str = "weir.dev/max-messages-per-second";
 pub const BYTE_RATE: &str = "weir.dev/max-bytes-per-second";
 /// The streams whose dead letters a stream accepts, separated by commas, or `*`.

@@ -8,6 +8,7 @@
 //! - `batch.rs` handles atomic batches, `fast.rs` fast batches, and `counter.rs` counters.
 //! - `copy.rs` stores the messages of mirrors and sources, and `restore.rs` those of a backup.
 //! - `limits.rs` and `expiry.rs` enforce the size and age limits.
+//! - `leases.rs` renews the TTLs of a bucket's values.
 //! - `manage.rs` changes the stream, and `consumers.rs` its consumers.
 //! - [`Timeline`] relates the time of commands to timestamps.
 //! - `encoding.rs` serializes the state outside the message store, for checkpoints and snapshots.
@@ -31,6 +32,7 @@ mod gaps;
 mod growth;
 mod headers;
 mod invariants;
+pub mod leases;
 mod limits;
 pub mod lineages;
 mod manage;
@@ -120,6 +122,8 @@ pub struct StreamMachine {
     checked_last_seq: u64,
     /// The index of each source in the configuration, by its key.
     source_indexes: BTreeMap<String, usize>,
+    /// See [`StreamMachine::is_configured_for_leases`].
+    is_configured_for_leases: bool,
     prefetched: prefetch::Prefetched,
     transform: Option<Transform>,
     republish: Option<Transform>,
@@ -155,6 +159,7 @@ impl StreamMachine {
             restoration: Restoration::Complete,
             checked_last_seq: 0,
             source_indexes: BTreeMap::new(),
+            is_configured_for_leases: false,
             prefetched: Default::default(),
             last_write_ns: 0,
             transform: None,
@@ -402,6 +407,7 @@ impl StreamMachine {
         let config = &self.config;
         let keys = config.sources.iter().map(|source| source.key());
         self.source_indexes = keys.zip(0..).collect();
+        self.is_configured_for_leases = leases::is_configured(config);
         // Validation has checked both transforms. An invalid one would just be ignored.
         self.transform = config
             .subject_transform

@@ -15,6 +15,7 @@ mod epoch;
 mod error;
 pub mod events;
 mod files;
+mod leases;
 mod limits;
 mod log;
 mod log_gate;

@@ -91,6 +91,8 @@ pub struct Context {
     pub clustered: bool,
     /// Reject invalid settings instead of correcting them silently.
     pub pedantic: bool,
+    /// Whether the feature level is too low for leases.
+    pub lacks_leases: bool,
     /// The account's existing streams, including the stream being updated. The list must have at least the streams
     /// whose subjects overlap with the configuration's, and the streams that it copies directly or indirectly.
     pub streams: Vec<StreamSubjects>,

@@ -18,6 +18,8 @@ pub(super) struct Ahead {
     pub(super) replaced_bytes: Option<u64>,
     subjects: HashMap<Bytes, u64>,
     counters: HashMap<Bytes, Counter>,
+    /// In a stream with leases, the TTL that each subject's last message passes on, in seconds.
+    pub(super) leases: HashMap<Bytes, Option<i64>>,
     ids: HashSet<Bytes>,
     is_batch: bool,
 }

@@ -44,6 +44,10 @@ impl StreamMachine {
                 return Err(ApiError::ATOMIC_PUBLISH_CONTAINS_DUPLICATE_MESSAGE.into());
             };
             ahead.add(&accepted.subject, accepted.size);
+            if self.has_leases() {
+                let seconds = super::leases::lease_seconds(&accepted.message.headers);
+                ahead.leases.insert(accepted.subject.clone(), seconds);
+            }
             if let Some(counter) = accepted.counter.take() {
                 ahead.add_counter(&accepted.subject, counter);
             }

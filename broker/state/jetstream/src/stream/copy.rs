@@ -156,7 +156,8 @@ impl StreamMachine {
         changes: &mut Changes,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Refusal> {
-        let message = &copy.message;
+        let revived = self.follow_touch(copy);
+        let message = revived.as_ref().unwrap_or(&copy.message);
         let headers = PublishHeaders::parse(&message.headers);
         // A roll-up header from the origin that is invalid for this mirror is stored but ignored.
         let rollup = self.check_rollup(&headers).unwrap_or(Rollup::None);
@@ -179,6 +180,7 @@ impl StreamMachine {
             self.ttls.insert(copy.seq, ttl, time_ns);
         }
         self.trim_subject(&message.subject, changes)?;
+        self.remove_touch_record(&message.subject, changes)?;
         self.trim_stream(changes)?;
         self.roll_up(rollup, &message.subject, copy.seq, changes, effects)?;
         self.end_mirrored_schedule(&headers, changes)?;

@@ -235,6 +235,7 @@ impl StreamMachine {
             },
             checked_last_seq: 0,
             source_indexes: BTreeMap::new(),
+            is_configured_for_leases: false,
             prefetched: Default::default(),
             last_write_ns: 0,
             transform: None,

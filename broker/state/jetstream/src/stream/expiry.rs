@@ -62,6 +62,21 @@ impl Ttls {
         }
     }
 
+    /// The deadline of a message whose TTL can end.
+    pub(super) fn deadline_ns(&self, seq: u64) -> Option<i64> {
+        self.by_seq.get(&seq).copied().filter(|it| *it != NEVER)
+    }
+
+    /// Moves a message's deadline to `deadline_ns` if that is later. Returns false if it has no TTL that can end.
+    pub(super) fn postpone(&mut self, seq: u64, deadline_ns: i64) -> bool {
+        let Some(former_ns) = self.deadline_ns(seq) else {
+            return false;
+        };
+        self.forget(seq);
+        self.set(seq, deadline_ns.max(former_ns));
+        true
+    }
+
     pub(super) fn forget(&mut self, seq: u64) {
         if let Some(deadline) = self.by_seq.remove(&seq) {
             self.by_deadline.remove(&(deadline, seq));
@@ -159,11 +174,15 @@ impl StreamMachine {
         deadlines.into_iter().flatten().min()
     }
 
-    /// The stream time at which a stored message expires by its `Nats-TTL` header, if it has a valid one.
+    /// The stream time at which a stored message expires by its `Nats-TTL` header, if it has a valid one. The TTL
+    /// counts from the last touch.
     pub fn ttl_deadline_ns(&self, message: &StoredMessage) -> Option<i64> {
         match headers::ttl(PublishHeaders::parse(&message.headers).ttl?)? {
             Ttl::Never => Some(NEVER),
-            ttl => ttl.deadline_ns(self.timeline.stored_at(message.seq, message.time_ns)),
+            ttl => {
+                let stored_ns = self.timeline.stored_at(message.seq, message.time_ns);
+                ttl.deadline_ns(self.touched_ns(message).unwrap_or(stored_ns))
+            }
         }
     }
 
@@ -352,6 +371,7 @@ impl StreamMachine {
         }
         if let Some(subject) = subject
             && self.store.subject_count(&subject) == 0
+            && !self.is_touch_record(&subject)
         {
             self.mark_deleted(&subject, seq, changes)?;
         }

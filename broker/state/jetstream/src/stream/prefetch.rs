@@ -58,19 +58,21 @@ impl StreamMachine {
         }
         let Ok(expiring) = expiring else { return };
         if !std::mem::replace(&mut self.prefetched.is_planned, true) {
-            let counters = self.counter_reads(&command.action);
+            let replaced = self.replaced_reads(&command.action);
             let schedules = self.schedule_reads(&command.action, now_ns);
-            for seq in counters.into_iter().chain(schedules).chain(expiring) {
+            for seq in replaced.into_iter().chain(schedules).chain(expiring) {
                 self.plan_read(seq);
             }
         }
         self.read_planned();
     }
 
-    fn counter_reads(&self, action: &Action) -> Vec<u64> {
+    /// The last messages of the subjects that are written. Counters and leases depend on them.
+    fn replaced_reads(&self, action: &Action) -> Vec<u64> {
         let last = |message: &Publish| self.store.last_for(&self.stored_subject(&message.subject));
         match action {
-            _ if !self.config.allow_msg_counter => Vec::new(),
+            Action::Copy(_) if !self.config.allow_msg_counter => Vec::new(),
+            _ if !self.config.allow_msg_counter && !self.has_leases() => Vec::new(),
             Action::PublishBatch(messages)
             | Action::ObjectBatch(messages)
             | Action::FastBatch { messages, .. }

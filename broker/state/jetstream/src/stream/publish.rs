@@ -64,7 +64,7 @@ pub(super) enum Origin {
 }
 
 impl Origin {
-    fn is_client(self) -> bool {
+    pub(super) fn is_client(self) -> bool {
         matches!(self, Origin::Client | Origin::FastBatch)
     }
 }
@@ -153,6 +153,9 @@ impl StreamMachine {
         changes: &mut Changes,
         effects: &mut Vec<Effect>,
     ) -> Result<PubAck, Refusal> {
+        if origin == Origin::Client && self.accepts_as_touch(message) {
+            return self.touch(message, changes);
+        }
         match self.judge(message, origin, ahead)? {
             Err(Seen(seq)) => Ok(PubAck {
                 seq,
@@ -217,7 +220,8 @@ impl StreamMachine {
             self.check_stream(&message)?;
             (counter, value) = (Some(counted.counter), Some(counted.value));
         }
-        if let Some(seconds) = self.lengthened(ttl) {
+        let inherited = self.inherited_seconds(&subject, &message, origin, ahead)?;
+        if let Some(seconds) = inherited.or(self.lengthened(ttl)) {
             ttl = Ttl::Seconds(seconds);
             message = Cow::Owned(living_for(seconds, &message));
         }
@@ -278,6 +282,7 @@ impl StreamMachine {
         self.ttls.insert(seq, accepted.ttl, self.now_ns());
         self.remember(msg_id.as_deref(), seq);
         self.trim_subject(&subject, changes)?;
+        self.remove_touch_record(&subject, changes)?;
         self.trim_stream(changes)?;
         self.roll_up(rollup, &subject, seq, changes, effects)?;
         self.follow_schedule(accepted.scheduling, &subject, seq, changes)?;
@@ -361,7 +366,7 @@ impl StreamMachine {
         }
     }
 
-    fn check_named_stream(&self, headers: &PublishHeaders<'_>) -> Result<(), ApiError> {
+    pub(super) fn check_named_stream(&self, headers: &PublishHeaders<'_>) -> Result<(), ApiError> {
         match headers.expected_stream {
             Some(name) if name != self.config.name.as_bytes() => Err(ApiError::STREAM_NOT_MATCH),
             _ => Ok(()),
@@ -585,7 +590,7 @@ fn without_request_info(message: &Publish) -> Publish {
 }
 
 /// Rewrites the message's `Nats-TTL` header, so that mirrors, backups and readers see the effective TTL.
-fn living_for(seconds: i64, message: &Publish) -> Publish {
+pub(super) fn living_for(seconds: i64, message: &Publish) -> Publish {
     Publish {
         headers: wire::headers::with(&message.headers, "Nats-TTL", seconds.to_string()).into(),
         ..message.clone()

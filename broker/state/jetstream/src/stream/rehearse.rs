@@ -17,6 +17,13 @@ impl StreamMachine {
     /// # Errors
     /// The error that the publisher would get.
     pub fn rehearse(&self, message: &Publish) -> Result<PubAck, ApiError> {
+        if self.accepts_as_touch(message) {
+            return match self.validate_touch(message) {
+                Ok(touch) => Ok(touch.ack()),
+                Err(Refusal::Rule(error)) => Err(error),
+                Err(Refusal::Store(error)) => Err(ApiError::stream_store_failed(error)),
+            };
+        }
         let ahead = match self.config.allow_atomic && staging::is_batched(message) {
             true => Ahead::of_batch(),
             false => Ahead::default(),

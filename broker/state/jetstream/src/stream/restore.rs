@@ -153,10 +153,13 @@ impl StreamMachine {
             Some(ttl) if self.config.allow_msg_ttl => ttl,
             _ => Ttl::Unset,
         };
-        if ttl
+        // A backup has the value of each record that is still valid, so nothing is revived.
+        self.follow_touch(copy);
+        let is_expired = ttl
             .deadline_ns(time_ns)
-            .is_some_and(|due| due <= self.now_ns())
-        {
+            .is_some_and(|due| due <= self.now_ns());
+        // The record of a touch may follow, so a lease expires only when the restore completes.
+        if is_expired && !self.has_leases() {
             self.store.skip_to(seq.saturating_add(1));
             return Ok(Ok(()));
         }

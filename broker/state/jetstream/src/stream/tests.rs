@@ -10,6 +10,7 @@ mod expiry_steps;
 mod fast;
 mod forecast;
 mod growth;
+mod leases;
 mod limits;
 mod objects;
 mod publish;

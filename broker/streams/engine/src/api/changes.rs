@@ -22,6 +22,7 @@ use jetstream::consumer::config::check_consumers;
 use jetstream::{ApiError, StreamConfig, level, settings};
 use replicas::archive::{check_after, reads_content};
 use replicas::env::{Env, StorageEnv};
+use replicas::level::Feature;
 use replicas::meta::allowance::replicas_of;
 use replicas::meta::{Assignment, MetaCommand, Move, Origin};
 use replicas::peer::{Rpc, rpc};
@@ -80,6 +81,7 @@ impl StreamChanges {
     ) -> Context {
         let limits = account::limits_of(&self.accounts, account, replicas_of(config));
         Context {
+            lacks_leases: !self.env.level.has(Feature::BucketLeases),
             limits: Limits {
                 max_duplicate_window_ns: self.env.offer().ceilings.duplicate_window_ns,
                 max_bytes_required: limits.max_bytes_required,

@@ -62,8 +62,16 @@ struct Proposal {
 impl Proposal {
     /// Refuses the messages that exceed a limit of the server or the account. Returns false if none is left.
     fn admit(&mut self, replica: &Replica) -> bool {
-        let is_out_of_ids = replica.read(|machine| machine.free_message_ids())
-            < replica.publishes_in_flight() + self.messages().len();
+        let (free_ids, has_leases) = replica.read(|machine| {
+            (
+                machine.free_message_ids(),
+                machine.is_configured_for_leases(),
+            )
+        });
+        if has_leases && !self.admit_to_leases(replica) {
+            return false;
+        }
+        let is_out_of_ids = free_ids < replica.publishes_in_flight() + self.messages().len();
         if !is_out_of_ids && replica.admits_all(self.messages().iter()) {
             return true;
         }
@@ -76,6 +84,18 @@ impl Proposal {
             };
             checked.map_err(|reason| replica.refusal(reason, 1))
         })
+    }
+
+    /// Makes sure that the rules of leases precede the messages, and refuses the touches that cannot be promised yet.
+    /// Returns false if no message is left.
+    fn admit_to_leases(&mut self, replica: &Replica) -> bool {
+        if replica.lacks_lease_rules() && replica.propose(Action::BeginLeases, None).is_err() {
+            refuse(replica, self, ApiError::CLUSTER_NOT_AVAIL);
+            return false;
+        }
+        replica
+            .touch_check()
+            .is_none_or(|check| self.retain(replica, check))
     }
 
     /// Refuses the messages that fail a check; false if none is left.

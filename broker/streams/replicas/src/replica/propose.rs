@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use consensus::{Group, ProposeError, Role};
-use jetstream::command::Action;
+use jetstream::command::{Action, Restore};
 use jetstream::stream::Answer;
 use jetstream::{ApiError, Command};
 use parking_lot::Mutex;
@@ -110,6 +110,13 @@ impl Replica {
         waiter: Option<Waiter>,
     ) -> Result<(), ProposeError> {
         self.begin_epoch(time_ns)?;
+        let is_copying = matches!(
+            action,
+            Action::Copy(_) | Action::Restore(Restore::Messages(_))
+        );
+        if is_copying && self.lacks_lease_rules() {
+            self.append(time_ns, Group::propose, Action::BeginLeases, None)?;
+        }
         self.append(time_ns, propose, action, waiter)
     }
 

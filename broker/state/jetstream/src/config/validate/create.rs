@@ -31,6 +31,7 @@ pub(super) fn complete(config: &StreamConfig, context: &Context) -> Result<Strea
     complete_duplicate_window(&mut config, context)?;
     complete_policies(&mut config, context)?;
     complete_features(&mut config, context)?;
+    check_leases(&config, context)?;
     sources::complete(&mut config, context)?;
     complete_subjects(&mut config)?;
     check_bytes(&config, context)?;
@@ -86,13 +87,11 @@ fn check_texts(config: &StreamConfig) -> Result<(), ApiError> {
             ));
         }
     }
-    let key = keys::STALE_READS;
-    if config
-        .metadata
-        .get(key)
-        .is_some_and(|value| value.parse::<bool>().is_err())
-    {
-        return refuse(format_args!("metadata {key} must be true or false"));
+    for key in [keys::STALE_READS, keys::LEASES] {
+        let value = config.metadata.get(key);
+        if value.is_some_and(|value| value.parse::<bool>().is_err()) {
+            return refuse(format_args!("metadata {key} must be true or false"));
+        }
     }
     Ok(())
 }
@@ -248,6 +247,28 @@ fn complete_features(config: &mut StreamConfig, context: &Context) -> Result<(),
         }
     }
     Ok(())
+}
+
+fn check_leases(config: &StreamConfig, context: &Context) -> Result<(), ApiError> {
+    if !config.allows_leases() {
+        return Ok(());
+    }
+    let missing = if context.lacks_leases {
+        "feature level 6; upgrade all brokers first"
+    } else if config.mirror.is_some() {
+        // The setting has no effect until the mirror is promoted, which validates it again.
+        return Ok(());
+    } else if config.max_msgs_per_subject != 1 {
+        "a history of 1 (max_msgs_per_subject)"
+    } else if !config.allow_msg_ttl {
+        "per-message TTLs (allow_msg_ttl)"
+    } else if !config.deny_delete {
+        // Erasing a value would leave its copy in the record of a touch.
+        "deny_delete, which every bucket has"
+    } else {
+        return Ok(());
+    };
+    refuse(format_args!("metadata {} requires {missing}", keys::LEASES))
 }
 
 fn complete_subjects(config: &mut StreamConfig) -> Result<(), ApiError> {
