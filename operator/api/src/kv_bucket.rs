@@ -118,6 +118,10 @@ pub struct KVBucketSpec {
         skip_serializing_if = "Option::is_none"
     )]
     pub limit_marker_ttl: Option<Duration>,
+    /// Let a write without a TTL inherit that of the value it replaces, and let a touch extend it. Requires a `history`
+    /// of 1 and, except in a mirror, `limitMarkerTTL`. Default: false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leases: Option<bool>,
     /// Storage type: `file` or `memory`. Immutable.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self.lowerAscii() == oldSelf.lowerAscii()").message(

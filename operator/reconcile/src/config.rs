@@ -13,8 +13,8 @@ use std::collections::BTreeMap;
 use api::consumer::{Retry, Scheduling};
 use api::{Duration, FieldDiff, Quantity};
 use jetstream_api::keys::{
-    APPLIED, BYTE_RATE, DEAD_LETTER_STREAM, DEAD_LETTERS_FROM, MESSAGE_RATE, OWNER, SERVER_PREFIX,
-    STALE_READS, WEIR_PREFIX,
+    APPLIED, BYTE_RATE, DEAD_LETTER_STREAM, DEAD_LETTERS_FROM, LEASES, MESSAGE_RATE, OWNER,
+    SERVER_PREFIX, STALE_READS, WEIR_PREFIX,
 };
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Map, Value, json};
@@ -273,8 +273,14 @@ fn comparable_labels(value: &Value) -> Value {
         .filter(|(key, _)| {
             is_theirs(key)
                 || Scheduling::KEYS.contains(&key.as_str())
-                || [DEAD_LETTER_STREAM, MESSAGE_RATE, BYTE_RATE, STALE_READS]
-                    .contains(&key.as_str())
+                || [
+                    DEAD_LETTER_STREAM,
+                    MESSAGE_RATE,
+                    BYTE_RATE,
+                    STALE_READS,
+                    LEASES,
+                ]
+                .contains(&key.as_str())
         })
         .map(|(key, value)| (key.clone(), value.clone()))
         .collect();

@@ -4,7 +4,7 @@ use api::consumer::{Retry, Scheduling};
 use api::{Duration, Quantity};
 use client::fields::{Change, Field, STREAM_FIELDS, Unit, default_word};
 use jetstream_api::keys::{
-    BYTE_RATE, DEAD_LETTER_STREAM, MESSAGE_RATE, SERVER_PREFIX, STALE_READS, WEIR_PREFIX,
+    BYTE_RATE, DEAD_LETTER_STREAM, LEASES, MESSAGE_RATE, SERVER_PREFIX, STALE_READS, WEIR_PREFIX,
 };
 use serde_json::{Map, Value, json};
 
@@ -187,6 +187,9 @@ pub(super) fn kv_bucket(bucket: &str, config: &Value) -> Map<String, Value> {
     builder.set("bucket", bucket);
     builder.stream_fields(BUCKET_FIELDS);
     builder.set("history", builder.number("max_msgs_per_subject").max(1));
+    if config["metadata"][LEASES] == "true" {
+        builder.set("leases", true);
+    }
     builder.set("mirror", bucket_source(&config["mirror"]));
     let sources = config["sources"].as_array().into_iter().flatten();
     builder.set(

@@ -233,6 +233,18 @@ fn stale_reads_survive_an_export() {
 }
 
 #[test]
+fn leases_survive_an_export() {
+    let mut config = bucket("KV_b");
+    config["max_msgs_per_subject"] = 1.into();
+    config["allow_msg_ttl"] = true.into();
+    config["subject_delete_marker_ttl"] = 60_000_000_000_u64.into();
+    config["metadata"][jetstream_api::keys::LEASES] = "true".into();
+    assert_eq!(spec::kv_bucket("b", &config)["leases"], true);
+    let found = exported(vec![config], Vec::new());
+    assert!(found[0].lost.is_empty(), "{:?}", found[0].lost);
+}
+
+#[test]
 fn scheduling_survives_an_export_unless_it_is_invalid() {
     let export = |metadata: Value| {
         let consumer = json!({

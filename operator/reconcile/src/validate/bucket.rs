@@ -2,7 +2,7 @@
 
 use api::kv_bucket::BucketSource;
 use api::{Duration, KVBucket, Resource};
-use jetstream_api::keys::STALE_READS;
+use jetstream_api::keys::{LEASES, STALE_READS};
 use serde_json::{Value, json};
 
 use super::stream::{compression, external, placement, republish, storage};
@@ -44,6 +44,16 @@ fn config(bucket: &KVBucket, name: &str) -> Result<Config, Invalid> {
     {
         return Err(invalid("limitMarkerTTL", "must be at least 1s"));
     }
+    let has_leases = spec.leases == Some(true);
+    if has_leases && spec.history != 1 {
+        return Err(invalid("leases", "requires a history of 1"));
+    }
+    if has_leases && spec.limit_marker_ttl.is_none() && spec.mirror.is_none() {
+        return Err(invalid(
+            "leases",
+            "requires limitMarkerTTL, which enables per-key TTLs",
+        ));
+    }
     let mut config = Config::default();
     config.set("name", bucket.stream_name());
     // A mirror has no subjects of its own. Its messages keep those of the origin bucket.
@@ -75,7 +85,10 @@ fn config(bucket: &KVBucket, name: &str) -> Result<Config, Invalid> {
     config.set("deny_purge", false);
     config.set("allow_direct", true);
     config.set("allow_rollup_hdrs", true);
-    config.set("allow_msg_ttl", spec.limit_marker_ttl.is_some());
+    config.set(
+        "allow_msg_ttl",
+        spec.limit_marker_ttl.is_some() || has_leases,
+    );
     config.set("subject_delete_marker_ttl", nanos(spec.limit_marker_ttl));
     config.set("compression", compression(spec.compression));
     config.set("mirror_direct", spec.mirror.is_some());
@@ -89,6 +102,9 @@ fn config(bucket: &KVBucket, name: &str) -> Result<Config, Invalid> {
     config.set("metadata", json!(spec.metadata));
     if spec.stale_reads == Some(true) {
         config.set_label(STALE_READS, "true");
+    }
+    if has_leases {
+        config.set_label(LEASES, "true");
     }
     Ok(config)
 }
