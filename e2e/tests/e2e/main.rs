@@ -30,6 +30,7 @@ mod kills;
 mod large_payloads;
 mod large_reads;
 mod large_requests;
+mod leases;
 mod leaving;
 mod limits;
 mod link_config;

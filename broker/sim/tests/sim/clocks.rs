@@ -515,6 +515,40 @@ fn the_first_broker_up_withholds_what_may_have_expired_until_peers_confirm_its_c
 }
 
 #[test]
+fn a_lease_from_before_a_start_is_touched_only_once_peers_confirm_the_clock() {
+    play(3, -DAY, async |site| {
+        let holder = site.keep_one_replica().await;
+        let mut config = site.api("STREAM.INFO.S", Value::Null).await["config"].take();
+        config["max_age"] = json!(0);
+        config["max_msgs_per_subject"] = json!(1);
+        config["deny_delete"] = json!(true);
+        config["metadata"]["weir.dev/leases"] = json!("true");
+        site.api("STREAM.UPDATE.S", config).await;
+        let seq = site.publish_with("a", "Nats-TTL: 2h\r\n").await.seq;
+        let others = || NODES.into_iter().filter(|node| *node != holder);
+        for node in others() {
+            site.cluster.crash(node).await;
+            site.set_clock(node, HOUR - DAY);
+        }
+        site.restart_one(holder, HOUR - DAY).await;
+        sleep(SETTLE).await;
+
+        let headers = format!("Nats-TTL: touch\r\nNats-Expected-Last-Subject-Sequence: {seq}\r\n");
+        let mut touch = Outgoing::new("s.a", "");
+        touch.headers = format!("NATS/1.0\r\n{headers}\r\n").into();
+        let refusal = site.client.request(touch, PATIENCE).await.expect("a reply");
+        let refusal = String::from_utf8_lossy(&refusal.payload);
+        assert!(refusal.contains("no peer has confirmed"), "{refusal}");
+
+        others().for_each(|node| site.cluster.start(node));
+        sleep(SETTLE).await;
+        let mut touch = Outgoing::new("s.a", "");
+        touch.headers = format!("NATS/1.0\r\n{headers}\r\n").into();
+        assert_eq!(sim::scenario::store(&mut site.client, touch).await, seq);
+    });
+}
+
+#[test]
 fn ordinary_downtime_of_a_cluster_counts_toward_the_age() {
     play(3, -DAY, async |site| {
         site.publish().await;

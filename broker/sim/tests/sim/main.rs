@@ -20,6 +20,7 @@ mod jepsen;
 mod large;
 mod late_copies;
 mod late_ttls;
+mod leases;
 mod levels;
 mod many_streams;
 mod mqtt;
