@@ -53,6 +53,7 @@ nav:
       - develop/retries.md
       - develop/dead-letters.md
       - develop/policies.md
+      - develop/leases.md
       - develop/mqtt.md
       - develop/bridges.md
       - develop/telegraf.md
