@@ -13,7 +13,7 @@ use bytes::Bytes;
 
 use crate::archive;
 use crate::config::StreamConfig;
-use crate::consumer::{ConsumerConfig, Pending, Progress, State};
+use crate::consumer::{ConsumerConfig, Fact, Pending, Progress, State};
 use crate::lineage::Lineage;
 use crate::timeline::Downtime;
 
@@ -272,6 +272,17 @@ impl Restore {
     /// Whether this is a consumer whose state should be split.
     pub fn is_oversized(&self) -> bool {
         matches!(self, Restore::Consumer { state, .. } if state.memory_bytes() > PART_MEMORY_BYTES)
+    }
+
+    /// Whether this part gives a consumer [detached](crate::consumer::detached) messages.
+    pub fn has_detached(&self) -> bool {
+        match self {
+            Restore::Consumer { state, .. } => state.detached().is_some(),
+            Restore::Lanes(part) => {
+                (part.progress.facts().iter()).any(|fact| matches!(fact, Fact::Detached(_)))
+            }
+            _ => false,
+        }
     }
 
     /// Moves a consumer's lanes, delays and excess pending messages into the returned parts, which must follow it.

@@ -12,6 +12,7 @@ pub mod ack;
 pub mod action;
 pub mod config;
 pub mod delivery;
+pub mod detached;
 pub mod feed;
 pub mod info;
 pub mod progress;

@@ -53,6 +53,8 @@ features! {
         Witnesses,
         /// Group IDs have gaps that depend on their streams.
         SparseGroupIds,
+        /// Consumers keep messages apart from their stream, such as redriven ones.
+        DetachedMessages,
         /// A stream's snapshot announces its size.
         SnapshotSizes,
         /// A stream's snapshot sends many message IDs in records of their own.

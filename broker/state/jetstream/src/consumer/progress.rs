@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::codec::{Damaged, Reader, Writer};
 use crate::consumer::config::dead_letter::MAX_DETAIL_BYTES;
+use crate::consumer::detached::Change;
 
 /// Most messages that one fact may cover. This bounds the work of applying a fact.
 pub const MAX_RUN: u64 = 4096;
@@ -145,6 +146,8 @@ pub enum Fact {
         group: LaneKey,
         position: Option<u64>,
     },
+    /// Changes the messages that the consumer [keeps itself](super::detached).
+    Detached(Box<Change>),
 }
 
 impl Fact {
@@ -161,6 +164,7 @@ impl Fact {
                 termination: Some(reason),
                 ..
             } => 1 + reason.len() / TEXT_BYTES_PER_FACT,
+            Fact::Detached(change) => 1 + change.content_bytes() as usize / TEXT_BYTES_PER_FACT,
             _ => 1,
         }
     }
@@ -310,6 +314,7 @@ const HELD: u8 = 18;
 const BARRIER: u8 = 19;
 const LEASED: u8 = 20;
 const BACKLOG: u8 = 21;
+const DETACHED: u8 = 30;
 
 fn encode_fact(out: &mut Writer, fact: &Fact) {
     let (kind, seq) = match *fact {
@@ -337,6 +342,7 @@ fn encode_fact(out: &mut Writer, fact: &Fact) {
         Fact::Barrier { number } => (BARRIER, number),
         Fact::Leased { stream_seq, .. } => (LEASED, stream_seq),
         Fact::Backlog { position, .. } => (BACKLOG, position.unwrap_or(0)),
+        Fact::Detached(_) => (DETACHED, 0),
     };
     out.u8(kind);
     out.u64(seq);
@@ -387,6 +393,7 @@ fn encode_fact(out: &mut Writer, fact: &Fact) {
         Fact::HeadSkipped { next_seq, .. } => out.u64(next_seq.unwrap_or(0)),
         Fact::Held { hold, .. } => Hold::write(out, hold),
         Fact::Leased { ref lease, .. } => out.option(lease.as_ref(), Lease::write),
+        Fact::Detached(ref change) => change.write(out),
         _ => {}
     }
 }
@@ -464,6 +471,7 @@ fn decode_fact(input: &mut Reader) -> Result<Fact, Damaged> {
             group: lane_key(input)?,
             position: (stream_seq > 0).then_some(stream_seq),
         },
+        DETACHED => Fact::Detached(Box::new(Change::read(input)?)),
         _ => return Err(input.damaged("fact kind")),
     })
 }

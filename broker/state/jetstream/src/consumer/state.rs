@@ -2,6 +2,7 @@
 
 mod backlogs;
 mod dead_letters;
+mod detached;
 mod encoding;
 mod invariants;
 mod lanes;
@@ -10,6 +11,7 @@ mod leases;
 use std::collections::BTreeMap;
 
 use super::config::AckPolicy;
+use super::detached::Detached;
 use super::progress::{Fact, Hold, MAX_SEQ, Progress};
 use crate::invariant::Violation;
 
@@ -63,6 +65,7 @@ pub struct State {
     /// Messages that reached `max_deliver` without an ack, with their deliveries.
     exhausted: BTreeMap<u64, u32>,
     dead_letters: Option<Box<DeadLetters>>,
+    detached: Option<Box<Detached>>,
     lanes: Option<Box<Lanes>>,
 }
 
@@ -141,6 +144,7 @@ impl State {
             pending,
             exhausted,
             dead_letters: None,
+            detached: None,
             lanes,
         })
     }
@@ -253,7 +257,8 @@ impl State {
     /// An estimate of the memory that grows with pending messages and lanes.
     pub fn memory_bytes(&self) -> u64 {
         let lanes = self.lanes().map_or(0, Lanes::memory_bytes);
-        self.pending.len() as u64 * State::PENDING_BYTES + lanes
+        let detached = self.detached().map_or(0, Detached::memory_bytes);
+        self.pending.len() as u64 * State::PENDING_BYTES + lanes + detached
     }
 
     /// An estimate of the memory of the dead letters that wait to be copied.
@@ -309,9 +314,9 @@ impl State {
         }
     }
 
-    /// Removes the lanes, and returns the facts that restore them. A large state can then be sent in parts.
+    /// Removes the lanes and the detached messages, and returns the facts that restore them. A large state can then be sent in parts.
     pub(crate) fn split_off_lanes(&mut self) -> Progress {
-        let mut progress = Progress::default();
+        let mut progress = self.split_off_detached();
         while let Some(lanes) = &mut self.lanes
             && let Some((stream_seq, lane)) = lanes.oldest().map(|(seq, lane)| (seq, lane.clone()))
         {
@@ -456,6 +461,7 @@ impl State {
                     self.ack(stream_seq, done);
                 }
             }
+            Fact::Detached(ref change) => self.change_detached(change),
             Fact::Skipped { stream_seq } => self.passed = self.passed.max(stream_seq),
             Fact::LastPerSubject { stream_seq } => self.last_per_subject_until = stream_seq,
             Fact::Purged { first_seq } => self.purge(first_seq),
@@ -681,6 +687,7 @@ impl State {
         *self = State {
             // Keep the dead letter numbering, because the target stream deduplicates by it.
             dead_letters: self.dead_letters.take(),
+            detached: self.detached.take(),
             lanes: self.lanes.as_ref().map(|_| Box::default()),
             delivered: start,
             ack_floor: start,

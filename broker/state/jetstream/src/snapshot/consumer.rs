@@ -11,6 +11,7 @@ use stream_snapshot::legacy::{ConsumerState, Sequences};
 
 use crate::codec::{Reader, Writer};
 use crate::command::MAX_CONFIG_BYTES;
+use crate::consumer::detached::Change;
 use crate::consumer::{ConsumerConfig, SequencePair, State, state};
 
 /// The file of one consumer.
@@ -52,6 +53,9 @@ pub(super) struct Delivered {
     weir_backlogged: Option<Box<Delivered>>,
     /// Within the exact state: the binary form of the lanes and of any backlogs, in base64.
     lanes: Option<String>,
+    /// The binary form of each detached message, in base64. `weir backup` merges these maps by their keys, and compares
+    /// the `weir_detached_moves` beside them.
+    weir_detached: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
@@ -106,6 +110,15 @@ impl Serialize for LiveState<'_> {
         Entries(redelivered).add_unless_empty("redelivered", &mut out)?;
         if let until @ 1.. = state.last_per_subject_until().min(last_seq) {
             out.serialize_entry("last_per_subject_until", &until)?;
+        }
+        if let Some(detached) = state.detached().filter(|_| !self.is_exact) {
+            let messages = detached.contents().map(|(name, change)| {
+                let mut binary = Writer::default();
+                change.write(&mut binary);
+                (name, STANDARD.encode(binary.finish()))
+            });
+            Entries(messages).add_unless_empty("weir_detached", &mut out)?;
+            out.serialize_entry("weir_detached_moves", &detached.moves())?;
         }
         let exact = LiveState {
             is_exact: true,
@@ -169,9 +182,24 @@ impl Delivered {
     }
 
     /// The consumer's state; `None` if it is invalid.
-    pub(super) fn state(self) -> Option<State> {
+    pub(super) fn state(mut self) -> Option<State> {
+        let detached = std::mem::take(&mut self.weir_detached);
+        let mut state = self.positions()?;
+        for text in detached.into_values() {
+            let mut input = Reader::new(STANDARD.decode(text).ok()?.into());
+            let change = Change::read(&mut input).ok()?;
+            if !change.is_restorable() {
+                return None;
+            }
+            state.change_detached(&change);
+        }
+        Some(state)
+    }
+
+    /// The state without its detached messages.
+    fn positions(self) -> Option<State> {
         if let Some(exact) = self.weir_scheduled.or(self.weir_backlogged) {
-            return exact.state();
+            return exact.positions();
         }
         let lanes = match &self.lanes {
             Some(text) => {

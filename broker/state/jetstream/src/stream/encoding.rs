@@ -33,6 +33,8 @@ const VERSION_TAGGED: u8 = 10;
 const VERSION_LEASES: u8 = 11;
 /// The version for a state in which a consumer has backlogs.
 const VERSION_BACKLOGS: u8 = 12;
+/// The version for a state in which a consumer has had a detached message.
+const VERSION_DETACHED: u8 = 13;
 const TAG_CLOCK: u8 = 1;
 const TAG_ASSIGNMENT_VERSION: u8 = 2;
 const TAG_ARCHIVE: u8 = 3;
@@ -81,8 +83,10 @@ impl StreamMachine {
         let tagged = self.tagged_fields();
         let has_lanes = (self.consumers.iter()).any(|(_, one)| one.state.lanes().is_some());
         let has_leases = (self.consumers.iter()).any(|(_, one)| one.state.leases().is_some());
-        let is_tagged = has_lanes || !tagged.is_empty();
+        let has_detached = (self.consumers.iter()).any(|(_, one)| one.state.detached().is_some());
+        let is_tagged = has_lanes || has_detached || !tagged.is_empty();
         out.u8(match (has_dead_letters, page_keys.is_empty()) {
+            _ if has_detached => VERSION_DETACHED,
             _ if self.consumers.has_backlogs() => VERSION_BACKLOGS,
             _ if has_leases => VERSION_LEASES,
             _ if is_tagged => VERSION_TAGGED,
@@ -186,11 +190,11 @@ impl StreamMachine {
         let mut input = Reader::new(input);
         let version = input.u8("stream state version")?;
         let is_paged = match version {
-            VERSION_TAGGED..=VERSION_BACKLOGS => input.bool("paging")?,
+            VERSION_TAGGED..=VERSION_DETACHED => input.bool("paging")?,
             _ => matches!(version, VERSION_PAGED | VERSION_DEAD_LETTERS_PAGED),
         };
         let pages = pages.filter(|_| is_paged);
-        let is_known = (VERSION_WITHOUT_SOURCES..=VERSION_BACKLOGS).contains(&version);
+        let is_known = (VERSION_WITHOUT_SOURCES..=VERSION_DETACHED).contains(&version);
         if !is_known || (is_paged && pages.is_none()) {
             return Err(input.newer("stream state"));
         }

@@ -6,12 +6,20 @@ use bytes::Bytes;
 
 use crate::codec::{Damaged, Reader, UNLIMITED, Writer};
 
+use super::super::detached::Detached;
 use super::super::progress::{deliveries, sequence};
 use super::{Backlogs, DeadLetters, Lanes, Leases, MAX_EXHAUSTED, Pending, SequencePair, State};
+
+/// Begins a state with detached messages, which come first. Any other state begins with a sequence, which is lower.
+const DETACHED_MARK: u64 = u64::MAX;
 
 impl State {
     pub fn encode(&self) -> Bytes {
         let mut out = Writer::with_capacity(64 + 20 * self.pending.len());
+        if let Some(detached) = &self.detached {
+            out.u64(DETACHED_MARK);
+            detached.encode(&mut out);
+        }
         for pair in [self.delivered, self.ack_floor] {
             out.u64(pair.consumer_seq);
             out.u64(pair.stream_seq);
@@ -48,6 +56,7 @@ impl State {
     pub fn decode(input: Bytes) -> Result<State, Damaged> {
         let mut input = Reader::new(input);
         let mut state = State {
+            detached: decode_detached(&mut input)?,
             delivered: decode_pair(&mut input)?,
             ack_floor: decode_pair(&mut input)?,
             passed: sequence(&mut input)?,
@@ -88,6 +97,15 @@ impl State {
         state.repeated = super::count_repeated(&state.pending);
         Ok(state)
     }
+}
+
+fn decode_detached(input: &mut Reader) -> Result<Option<Box<Detached>>, Damaged> {
+    let mut rest = input.clone();
+    if rest.u64("sequence")? != DETACHED_MARK {
+        return Ok(None);
+    }
+    *input = rest;
+    Ok(Some(Box::new(Detached::decode(input)?)))
 }
 
 fn decode_pair(input: &mut Reader) -> Result<SequencePair, Damaged> {
