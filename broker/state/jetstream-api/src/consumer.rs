@@ -4,4 +4,5 @@ pub mod config;
 pub mod info;
 pub mod rate;
 pub mod retry;
+pub mod redrive;
 pub mod scheduling;

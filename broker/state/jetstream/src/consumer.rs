@@ -38,6 +38,7 @@ pub use info::{
     PriorityInfo, SchedulingInfo, SequenceInfo,
 };
 pub use jetstream_api::consumer::rate;
+pub use jetstream_api::consumer::redrive::RedriveRequest;
 pub use progress::{Fact, Hold, LaneKey, Progress};
 pub use request::PullRequest;
 pub use scheduler::LaneMemory;

@@ -8,6 +8,7 @@ use wire::headers::Builder;
 
 use crate::command::{MAX_HEADER_BYTES, Publish};
 pub use crate::consumer::config::dead_letter::*;
+use crate::consumer::detached::Reason;
 use crate::timestamp::Timestamp;
 
 /// Headers of the original with these prefixes are renamed, because they would act on the target or be mistaken for
@@ -21,14 +22,16 @@ pub struct Failure<'a> {
     pub stream: &'a str,
     pub consumer: &'a str,
     pub deliveries: u32,
-    /// The [`detail`] if a client terminated it; `None` if it reached `max_deliver`.
-    pub termination: Option<&'a str>,
+    pub reason: &'a Reason,
 }
 
 impl Failure<'_> {
     /// The dead letter for `original`.
     pub fn message(&self, original: &StoredMessage) -> Publish {
-        let reason = self.termination.map_or("max_deliver", |_| "terminated");
+        let (reason, detail) = match self.reason {
+            Reason::MaxDeliver => ("max_deliver", ""),
+            Reason::Terminated(detail) => ("terminated", &**detail),
+        };
         let mut ours = Builder::new()
             .add("Weir-Dead-Letter-Stream", self.stream)
             .add("Weir-Dead-Letter-Consumer", self.consumer)
@@ -40,7 +43,7 @@ impl Failure<'_> {
             )
             .add_number("Weir-Dead-Letter-Deliveries", u64::from(self.deliveries))
             .add("Weir-Dead-Letter-Reason", reason);
-        if let Some(detail) = self.termination.filter(|detail| !detail.is_empty()) {
+        if !detail.is_empty() {
             ours = ours.add("Weir-Dead-Letter-Detail", detail);
         }
         let mut headers = followed_by(ours.clone().build(), &original.headers);
@@ -97,7 +100,7 @@ mod tests {
             stream: "ORDERS",
             consumer: "billing",
             deliveries: 2,
-            termination: Some(&detail(reason)),
+            reason: &Reason::Terminated(detail(reason).into()),
         };
         failure.message(&original)
     }

@@ -27,6 +27,7 @@ mod offline;
 mod owners;
 mod policies;
 pub(crate) mod readers;
+mod redrive;
 mod replacement;
 mod scratch;
 mod servers;
@@ -202,6 +203,7 @@ const SUBJECTS: &[&str] = &[
     "CONSUMER.UNPIN.>",
     "CONSUMER.RESET.>",
     "CONSUMER.RELEASE.>",
+    "CONSUMER.REDRIVE.>",
     "CONSUMER.LEADER.>",
     "CONSUMER.PEER.>",
     "POLICY.>",
@@ -337,7 +339,9 @@ fn conclude(api: &Arc<Api>, job: Job, verb: Verb, outcome: Outcome) {
 async fn prepare_reports(cluster: &Cluster, job: &mut Job, request: &ApiRequest<'_>) {
     let env = &cluster.env;
     let local = cluster.registry.get(&job.account, request.stream);
-    job.is_audited = audit::has_subscriber(env, &job.account);
+    // The advisory would show the body, which for a redrive is a stream's content.
+    job.is_audited =
+        request.verb != Verb::ConsumerRedrive && audit::has_subscriber(env, &job.account);
     if request.consumer.is_empty() && audit::trail::is_change(request.verb) {
         env.latencies
             .expect_late_response(job.id(), job.routing.arrived);
@@ -548,6 +552,7 @@ async fn dispatch_to_stream(
         ConsumerPause => consumers::pause(&api.cluster.env, local, job, request).await,
         ConsumerReset => api.consumers.reset(local, job, request).await,
         ConsumerRelease => consumers::release(local, job, request),
+        ConsumerRedrive => redrive::request(&api.cluster.env, local, job, request),
         ConsumerUnpin => consumers::unpin(local, job, request),
         _ => Err(ApiError::stream_general_error("not supported by this version").into()),
     }

@@ -147,7 +147,7 @@ const HEADERS: [(&str, Allowed); 8] = [
         "Nats-Expected-Last-Subject-Sequence-Subject",
         Allowed::Publishable,
     ),
-    // A redrive publishes the message there.
+    // A redrive delivers the message with that subject.
     ("Weir-Dead-Letter-Subject", Allowed::Publishable),
     // A report names the subscriptions of others, including their inboxes.
     (trace::request::DESTINATION, Allowed::Only(trace::DISABLED)),

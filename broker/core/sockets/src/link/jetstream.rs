@@ -15,7 +15,7 @@ const API: [&str; 3] = ["$JS.API.>", "$JSC.>", "$NRG.>"];
 /// The API and the buckets, since buckets of the same name may exist in several domains.
 const FOR_CLIENTS: [&str; 3] = ["$JS.API.>", "$KV.>", "$OBJ.>"];
 /// Subjects that each cluster of one system handles locally.
-const PER_CLUSTER: [&str; 20] = [
+const PER_CLUSTER: [&str; 21] = [
     "$JS.API.INFO",
     "$JS.API.STREAM.>",
     "$JS.API.POLICY.>",
@@ -32,6 +32,7 @@ const PER_CLUSTER: [&str; 20] = [
     "$JS.API.CONSUMER.UNPIN.>",
     "$JS.API.CONSUMER.RESET.>",
     "$JS.API.CONSUMER.RELEASE.>",
+    "$JS.API.CONSUMER.REDRIVE.>",
     "$JS.API.CONSUMER.LEADER.>",
     "$JS.API.CONSUMER.PEER.>",
     "$JS.LEADER.>",

@@ -32,6 +32,7 @@ fn case(verb: Verb, config: &Value, peer: &Value) -> (&'static str, Value) {
         ConsumerInfo | ConsumerPause | ConsumerLeaderStepDown => (".S.C", json!({})),
         ConsumerUnpin => (".S.C", json!({"group": "g"})),
         ConsumerReset => (".S.C", json!({"seq": 1})),
+        ConsumerRedrive => (".S.ABSENT.1.1.1.1.0.s.0", json!({})),
         ConsumerRelease => (".S.C", json!({"all": true})),
         ConsumerPeerRemove | ConsumerPeerEvacuate => (".S.C", json!({"peer": peer})),
         ConsumerMsgNext => (".S.C", json!({"batch": 1, "group": "g"})),

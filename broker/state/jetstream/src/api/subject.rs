@@ -73,6 +73,7 @@ verbs! {
     ConsumerUnpin "CONSUMER.UNPIN" "consumer_unpin_response";
     ConsumerReset "CONSUMER.RESET" "consumer_reset_response";
     ConsumerRelease "CONSUMER.RELEASE" "consumer_release_response";
+    ConsumerRedrive "CONSUMER.REDRIVE" "consumer_redrive_response";
     ConsumerLeaderStepDown "CONSUMER.LEADER.STEPDOWN" "consumer_leader_stepdown_response";
     ConsumerPeerRemove "CONSUMER.PEER.REMOVE" "consumer_remove_peer_response";
     ConsumerPeerEvacuate "CONSUMER.PEER.EVACUATE" "consumer_evacuate_peer_response";
@@ -116,7 +117,7 @@ impl Verb {
             PolicyList => Tail::Nothing,
             PolicyPut | PolicyDelete => Tail::Policy,
             DirectGet => Tail::StreamAndSubject,
-            ConsumerCreate => Tail::StreamConsumerSubject,
+            ConsumerCreate | ConsumerRedrive => Tail::StreamConsumerSubject,
             ConsumerNames | ConsumerList => Tail::Stream,
             AccountPurge => Tail::Account,
             AccountStreamMove | AccountStreamCancelMove => Tail::AccountAndStream,
@@ -323,6 +324,6 @@ mod tests {
             });
             assert!(reached, "{}", verb.name());
         }
-        assert_eq!(Verb::ALL.len(), 44);
+        assert_eq!(Verb::ALL.len(), 45);
     }
 }

@@ -20,6 +20,7 @@ mod pace;
 mod priority;
 mod pulls;
 mod push;
+mod redrive;
 mod refusals;
 mod report;
 mod retries;
@@ -259,6 +260,7 @@ impl Delivery {
     pub fn undelivered(&mut self, now_ns: i64, to: &[u8], stream_seq: u64) {
         self.set_push_interest(now_ns, false);
         self.interest_lost(to);
+        self.redriven_undelivered(now_ns, stream_seq);
         if self.state.pending().contains_key(&stream_seq) && !self.state.is_parked(stream_seq) {
             self.end_delivery(stream_seq);
             self.record(Fact::Undelivered { stream_seq });
@@ -295,7 +297,7 @@ impl Delivery {
         source: &dyn MessageSource,
         out: &mut Vec<Action>,
     ) {
-        let available = self.scheduler.num_pending() + self.redelivery.queued() as u64;
+        let available = self.num_pending() + self.redelivery.queued() as u64;
         match &mut self.mode {
             Mode::Push(_) => {
                 let headers = status::line(status::PUSH_BASED);
@@ -341,6 +343,7 @@ impl Delivery {
         self.follow_first_seq(source);
         self.refill_tokens(now_ns);
         let rest = self.expire_acks(now_ns, out);
+        self.expire_redriven(now_ns, out);
         self.expire_leases(now_ns);
         let (scheduler, mut cx) = self.scheduling(source);
         let is_ready = scheduler.begin_turn(&mut cx);
@@ -396,6 +399,7 @@ impl Delivery {
             receiver,
             self.redelivery.next_deadline(),
             self.state.leases().and_then(|it| Some(it.next_end()?.0)),
+            self.next_redriven_ns(),
             self.pace.next_deadline(),
             self.next_token_ns(),
             self.next_reservation_end_ns(),
@@ -420,7 +424,7 @@ impl Delivery {
                 Mode::Pull(pulls) => pulls.len() as u64,
                 Mode::Push(_) => 0,
             },
-            num_pending: self.scheduler.num_pending(),
+            num_pending: self.num_pending(),
             push_bound: matches!(&self.mode, Mode::Push(push) if push.is_active()),
             last_delivered_ns: self.last_delivered_ns.map(|ns| self.wall_ns(ns)),
             last_acked_ns: self.last_acked_ns.map(|ns| self.wall_ns(ns)),
@@ -500,16 +504,14 @@ impl Delivery {
             Ok(candidate) => candidate,
             Err(wait) => return Ok(Err(wait)),
         };
-        let is_new = candidate.deliveries == 1;
+        let is_new = candidate.deliveries == 1 && candidate.pick.is_some();
+        let is_counted = is_new || candidate.pick.is_none();
         let ack = AckToken {
             deliveries: u64::from(candidate.deliveries),
             stream_seq: candidate.message.seq,
             consumer_seq: self.state.delivered().consumer_seq + 1,
             time_ns: candidate.message.time_ns,
-            num_pending: self
-                .scheduler
-                .num_pending()
-                .saturating_sub(u64::from(is_new)),
+            num_pending: self.num_pending().saturating_sub(u64::from(is_counted)),
         };
         let size = self.size_of(&candidate.message, &ack);
         if !self.pace.allows(now_ns, &candidate.message, is_new, size) {
@@ -547,7 +549,10 @@ impl Delivery {
             message,
             deliveries,
         } = candidate;
-        self.record_delivery(now_ns, pick, &message.subject, deliveries);
+        match pick {
+            Some(pick) => self.record_delivery(now_ns, pick, &message.subject, deliveries),
+            None => self.record_redriven(now_ns, &message, deliveries, source),
+        }
         self.note_destination(&to, &ack);
         out.push(Action::Deliver {
             to,
@@ -562,7 +567,7 @@ impl Delivery {
                 self.count_pulled(now_ns, &ack, batch_limit, source, out);
             }
             Mode::Push(push) => {
-                let pending = self.state.in_flight() as i64;
+                let pending = (self.state.in_flight() + self.state.redriven_in_flight()) as i64;
                 let is_last = pending >= self.config.max_ack_pending;
                 push.delivered(now_ns, size, is_last, out);
             }
@@ -570,9 +575,14 @@ impl Delivery {
         Ok(Ok(size))
     }
 
+    /// The matching messages that have not been delivered, and the redriven ones that are not in flight.
+    fn num_pending(&self) -> u64 {
+        self.scheduler.num_pending() + self.state.redriven_waiting() as u64
+    }
+
     /// Whether any message awaits its first delivery, or is due for another.
     fn has_messages(&self) -> bool {
-        self.scheduler.num_pending() > 0 || self.redelivery.queued() > 0
+        self.num_pending() > 0 || self.redelivery.queued() > 0
     }
 
     /// Whether the next receiver has too much unread data. Congested pull requests are moved behind the others first.

@@ -37,7 +37,7 @@ pub fn describe<Cluster>(
         config: Some(config.clone()),
         delivered: sequence_info(state.delivered(), live.last_delivered_ns),
         ack_floor: sequence_info(state.ack_floor(), live.last_acked_ns),
-        num_ack_pending: state.pending().len() as u64,
+        num_ack_pending: (state.pending().len() + state.redriven_in_flight()) as u64,
         // With `max_deliver` 1, exhausted messages were never redelivered, so they are not counted.
         num_redelivered: if config.max_deliver == 1 {
             0
@@ -64,11 +64,12 @@ pub fn dead_letters(
     state: &State,
     error: Option<String>,
 ) -> Option<DeadLetterInfo> {
-    let pending = state.dead_letters_waiting() as u64;
+    let pending = state.uncopied() as u64;
+    let detached_copied = state.detached().map_or(0, |detached| detached.copied);
     Some(DeadLetterInfo {
         stream: config.dead_letter_stream()?.to_owned(),
         pending,
-        copied: state.dead_letters().map_or(0, |dead| dead.copied),
+        copied: state.dead_letters().map_or(0, |dead| dead.copied) + detached_copied,
         dropped: state.dead_letters().map_or(0, |dead| dead.dropped),
         error: error.filter(|_| pending > 0),
     })

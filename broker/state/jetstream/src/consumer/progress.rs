@@ -151,6 +151,14 @@ pub enum Fact {
 }
 
 impl Fact {
+    pub(crate) fn adds_dead_letter(&self) -> bool {
+        match self {
+            Fact::Died { .. } => true,
+            Fact::Detached(change) => matches!(**change, Change::Fail { .. }),
+            _ => false,
+        }
+    }
+
     /// The fact's encoded size, in units of an ordinary fact.
     fn weight(&self) -> usize {
         match self {

@@ -148,7 +148,7 @@ impl StreamMachine {
                 .flatten();
             self.consumers
                 .apply(consumer, progress, self.timeline.wall_ns(), &mut done);
-            if (progress.facts().iter()).any(|fact| matches!(fact, Fact::Died { .. })) {
+            if (progress.facts().iter()).any(Fact::adds_dead_letter) {
                 let name = consumer.clone();
                 effects.push(Effect::DeadLettersWaiting { name });
             }

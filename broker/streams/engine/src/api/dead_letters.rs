@@ -33,6 +33,7 @@ pub(super) async fn check_config(
 
 /// Waits for pending dead letters to be copied before a consumer is deleted. Refuses the deletion if it would lose some.
 pub(super) async fn check_deletion(local: &LocalStream, name: &str) -> Result<(), ApiError> {
+    warn_of_detached(&local.replica, name);
     let has_target = local.replica.read(|machine| {
         let consumer = machine.consumers().get(name);
         consumer.is_some_and(|consumer| consumer.config.dead_letter_stream().is_some())
@@ -52,6 +53,24 @@ pub(super) async fn check_deletion(local: &LocalStream, name: &str) -> Result<()
         return Ok(());
     }
     drained
+}
+
+/// A consumer has the only copy of its detached messages.
+fn warn_of_detached(replica: &Replica, name: &str) {
+    let count = replica.read(|machine| {
+        let detached = machine.consumers().get(name)?.state.detached()?;
+        Some(detached.redriven().len() + detached.letters().len())
+    });
+    if let Some(messages @ 1..) = count {
+        let (account, stream) = replica.key();
+        tracing::warn!(
+            account,
+            stream,
+            consumer = name,
+            messages,
+            "deleting a consumer also deletes its unfinished redriven messages and their dead letters"
+        );
+    }
 }
 
 fn retention(replica: &Replica) -> Retention {

@@ -3,6 +3,7 @@
 //! Only dead letters in the origin's log are sent, in the order of their numbers, and a message is done only when the
 //! target's log has it. The target skips numbers that it has stored, so any step may be repeated by any leader.
 
+mod detached;
 pub(crate) mod target;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,7 @@ use futures::stream::FuturesUnordered;
 use jetstream::StreamMachine;
 use jetstream::command::{DeadLetterBatch, MAX_BATCH_BYTES, MAX_BATCH_MESSAGES};
 use jetstream::consumer::State;
+use jetstream::consumer::detached::Reason;
 use jetstream::dead_letter::Failure;
 use replicas::env::Env;
 use replicas::holders;
@@ -114,11 +116,15 @@ impl Copier<'_> {
         let mut failures = 0;
         loop {
             let slot = slots.acquire().await;
-            let Some(next) = messages::without_waiting(|| self.read(batch_size(failures))) else {
+            let most = batch_size(failures);
+            let error = if let Some((target, batch)) = self.read_detached(most) {
+                self.copy_detached(target, batch).await.err()
+            } else if let Some(next) = messages::without_waiting(|| self.read(most)) {
+                self.copy(next).await.err()
+            } else {
                 self.report(None);
                 return self.name;
             };
-            let error = self.copy(next).await.err();
             drop(slot);
             let has_failed = error.is_some();
             self.report(error);
@@ -280,7 +286,7 @@ fn next(machine: &StreamMachine, name: &str, working: &State, most: usize) -> Op
             stream,
             consumer: name,
             deliveries: pending.map_or(1, |pending| pending.deliveries),
-            termination: letter.termination.as_deref(),
+            reason: &(letter.termination.clone()).map_or(Reason::MaxDeliver, Reason::Terminated),
         };
         let message = failure.message(&original);
         bytes += message.size();

@@ -91,6 +91,7 @@ pub(crate) fn is_for_stream(verb: Verb) -> bool {
             | ConsumerUnpin
             | ConsumerReset
             | ConsumerRelease
+            | ConsumerRedrive
     )
 }
 

@@ -8,6 +8,7 @@ use jetstream::stream::Restoration;
 use jetstream::{ApiError, Command};
 use replicas::bus::Outgoing;
 use replicas::env::Env;
+use replicas::level::Feature;
 use replicas::listening::Listening;
 use replicas::replica::Replica;
 use tokio::sync::mpsc;
@@ -53,6 +54,11 @@ async fn apply(env: &Env, replica: &Replica, commands: Vec<Bytes>) -> Reply {
             Ok(action @ (Action::Restore(_) | Action::RememberIds(_))) => action,
             _ => return Reply::Refused("the target cannot read the copy".into()),
         };
+        if matches!(&action, Action::Restore(part) if part.has_detached())
+            && !env.level.has(Feature::DetachedMessages)
+        {
+            return Reply::Refused("redriven messages need feature level 6 in the target".into());
+        }
         replica.pace_copying().await;
         if let Err(reason) = replica.check_copying() {
             replica.memory_share().refuse(reason, 1);

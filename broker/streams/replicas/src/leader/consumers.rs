@@ -241,7 +241,7 @@ impl Consumers {
         }) else {
             return;
         };
-        if self.dead_letters_waiting(name) > 0 {
+        if (self.delivery(name)).is_some_and(|delivery| delivery.state().uncopied() > 0) {
             self.copy_dead_letters(name.to_owned());
         }
         self.watch_push_interest(replica, id);

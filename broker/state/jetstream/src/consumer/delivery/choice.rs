@@ -14,7 +14,8 @@ const EXPIRED_RECHECK_NS: i64 = 1_000_000_000;
 
 /// A message to send.
 pub(super) struct Candidate {
-    pub(super) pick: Pick,
+    /// `None` for a redriven message, of which the scheduler knows nothing.
+    pub(super) pick: Option<Pick>,
     pub(super) message: StoredMessage,
     /// The message's delivery count, including this delivery.
     pub(super) deliveries: u32,
@@ -49,6 +50,9 @@ impl Delivery {
         source: &dyn MessageSource,
         out: &mut Vec<Action>,
     ) -> Result<Result<Candidate, Wait>, Error> {
+        if let Some(candidate) = self.next_redriven(now_ns) {
+            return Ok(Ok(candidate));
+        }
         loop {
             let admission = self.admission();
             let lacks_memory = admission.has_slot && self.lacks_memory_for_pending();
@@ -81,7 +85,7 @@ impl Delivery {
                     }
                 }
                 return Ok(Ok(Candidate {
-                    pick,
+                    pick: Some(pick),
                     message,
                     deliveries: delivered + 1,
                 }));
@@ -109,7 +113,8 @@ impl Delivery {
 
     pub(super) fn has_slot(&self) -> bool {
         let limit = self.config.max_ack_pending;
-        limit <= 0 || (self.state.in_flight() as u64) < limit.unsigned_abs()
+        let in_flight = self.state.in_flight() + self.state.redriven_in_flight();
+        limit <= 0 || (in_flight as u64) < limit.unsigned_abs()
     }
 
     /// Applies the limits on unacknowledged messages. Dead letters, retries, leases and blocked keys do not count

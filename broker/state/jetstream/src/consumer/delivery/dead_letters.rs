@@ -1,6 +1,7 @@
 //! Turns failed messages into dead letters, and settles them once the engine has copied them to the dead-letter stream.
 
 use crate::consumer::config::dead_letter;
+use crate::consumer::detached::Change;
 use crate::consumer::progress::Fact;
 
 use super::Delivery;
@@ -14,6 +15,8 @@ pub(super) struct Copying {
     /// The consumer has a dead-letter stream.
     is_configured: bool,
     pub(super) error: Option<String>,
+    /// The number of the last detached dead letter that the target has confirmed to this leader.
+    detached_through: u64,
 }
 
 impl Delivery {
@@ -27,6 +30,17 @@ impl Delivery {
         if self.state.is_dead(stream_seq) {
             self.record(Fact::DeadLetterStored { stream_seq });
         }
+    }
+
+    /// Records that the dead-letter stream has committed the detached dead letters up to this number.
+    pub fn detached_stored(&mut self, through: u64) {
+        self.dead_letters.detached_through = through;
+        self.record_change(Change::Copied { through });
+    }
+
+    /// The last number that was passed to [`Delivery::detached_stored`]; 0 if there was none.
+    pub fn detached_through(&self) -> u64 {
+        self.dead_letters.detached_through
     }
 
     /// Records that the stream no longer has the message of a waiting dead letter.

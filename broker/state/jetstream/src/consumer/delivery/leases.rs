@@ -22,6 +22,12 @@ impl Delivery {
         if !continues && !self.is_superseded(token) {
             self.end_delivery(stream_seq);
         }
+        self.follow_lease(now_ns, token, continues);
+    }
+
+    /// Extends the lease of a delivery if its worker `continues`, and otherwise ends it.
+    pub(super) fn follow_lease(&mut self, now_ns: i64, token: &AckToken, continues: bool) {
+        let stream_seq = token.stream_seq;
         let lease = self.state.leases().and_then(|it| it.all().get(&stream_seq));
         if let Some(lease) = lease.filter(|it| token.deliveries >= u64::from(it.deliveries)) {
             let lease = continues.then(|| Lease {

@@ -9,6 +9,7 @@ mod isolation;
 mod priorities;
 mod pulls;
 mod pushes;
+mod redrive;
 mod refusals;
 mod retries;
 mod starts;

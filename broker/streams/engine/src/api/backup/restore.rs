@@ -28,6 +28,7 @@ use replicas::blocking;
 use replicas::bus::{Handler, Incoming, Outgoing};
 use replicas::env::Env;
 use replicas::leader::LocalStream;
+use replicas::level::Feature;
 use replicas::listening::Listening;
 use replicas::meta::ReplyTo;
 use replicas::meta::allowance::replicas_of;
@@ -473,6 +474,11 @@ async fn propose(
     replica: &Replica,
     part: Restore,
 ) -> Result<BoxFuture<'static, Result<(), Failure>>, Failure> {
+    if part.has_detached() && !env.level.has(Feature::DetachedMessages) {
+        return Err(Failure::Refused(ApiError::stream_general_error(
+            "a consumer in the backup has redriven messages or uncopied dead letters, which need feature level 6",
+        )));
+    }
     let deadline = tokio::time::Instant::now() + MEMORY_WAIT_MAX;
     let mut admitted = replica.check_copying();
     while matches!(admitted, Err(Reason::Memory | Reason::ReplicaMemory))

@@ -77,7 +77,8 @@ impl Consumers {
         if expiry_ns > now_ns {
             return Some(expiry_ns);
         }
-        if consumer.delivery.state().dead_letters_waiting() > 0 {
+        let state = consumer.delivery.state();
+        if state.uncopied() > 0 || state.detached().is_some_and(|it| it.has_messages()) {
             return Some(now_ns + DELETE_RETRY_NS);
         }
         consumer.is_expiring = true;

@@ -3,11 +3,12 @@
 //! A pending message keeps its key busy. While a worker is processing the message, an earlier worker may settle it or
 //! the stream may remove it. A [`Lease`] then keeps the key busy instead.
 
-use super::LaneScheduler;
+use super::{LaneScheduler, Status, first_place};
 use crate::consumer::config::ConsumerConfig;
-use crate::consumer::progress::{Fact, Hold, Lease};
+use crate::consumer::progress::{Fact, Hold, LaneKey, Lease};
 use crate::consumer::redelivery::deadline_ns;
 use crate::consumer::scheduler::Context;
+use crate::consumer::source::MessageSource;
 use crate::consumer::state::{Pending, State};
 
 /// Whether a worker may still be processing the message, according to the replicated state. During a long backoff a
@@ -64,6 +65,33 @@ impl LaneScheduler {
                 Some(Fact::Leased { stream_seq, lease })
             });
         leases.collect()
+    }
+
+    /// Whether a message with this subject can be sent without sharing its key with another.
+    pub(in crate::consumer) fn is_key_free(&self, subject: &[u8]) -> bool {
+        let lane = self.lanes.get(&*self.settings.lane_of(subject));
+        self.rebuilt_at.is_none() && lane.is_none_or(|lane| lane.unsettled == 0)
+    }
+
+    /// With `order_by`: takes the next message of a free key out of its queue, and returns the key. The caller must lease
+    /// it, because the end of the lease queues that message again.
+    pub(in crate::consumer) fn withdraw_key(
+        &mut self,
+        subject: &[u8],
+        source: &dyn MessageSource,
+    ) -> Option<LaneKey> {
+        self.settings.order_by.as_ref()?;
+        let key = LaneKey::from(&*self.settings.lane_of(subject));
+        if let Some(waiting) = self.lanes.get_mut(&key).and_then(|it| it.waiting.as_mut())
+            && waiting.status == Status::Queued
+        {
+            waiting.status = Status::Idle;
+            let subject = source.subject_of(waiting.head).unwrap_or_default();
+            let place = first_place(&self.settings, waiting.head, subject);
+            self.queues.remove(self.settings.tenant_of(subject), place);
+            self.groups.head_left(subject);
+        }
+        Some(key)
     }
 
     pub(super) fn follow_lease(&mut self, stream_seq: u64, lease: Option<&Lease>) {
