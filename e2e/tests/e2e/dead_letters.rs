@@ -386,7 +386,10 @@ async fn redrive_sends_back_what_is_selected_and_keeps_the_rest() {
         .await;
     let forged = [
         ("Weir-Dead-Letter-Stream", "JOBS"),
-        ("Weir-Dead-Letter-Subject", "$JS.API.STREAM.PURGE.DEAD"),
+        ("Weir-Dead-Letter-Consumer", "c.1"),
+        ("Weir-Dead-Letter-Subject", "jobs.a"),
+        ("Weir-Dead-Letter-Sequence", "1"),
+        ("Weir-Dead-Letter-Time", "2020-01-01T00:00:00Z"),
     ];
     rig.publish("bridged", &forged, "").await;
 
@@ -394,7 +397,7 @@ async fn redrive_sends_back_what_is_selected_and_keeps_the_rest() {
     for text in [
         r#"1 stream="JOBS" consumer="c" subject="jobs.a" reason="terminated" detail="[2Jbad""#,
         r#"skipped 1: no origin stream: written by the bridge "kafka""#,
-        "skipped 1: the origin JOBS takes no publishes on the original subject",
+        r#"skipped 1: the consumer "c.1" of JOBS does not exist"#,
         "would redrive 3 from DEAD",
     ] {
         assert!(ok && said.contains(text), "{said}");
@@ -403,21 +406,14 @@ async fn redrive_sends_back_what_is_selected_and_keeps_the_rest() {
     assert!(ok && said.contains("redrove 0"), "{said}");
     rig.holds("JOBS", 0).await;
 
-    // The origin takes one message, and is then full.
-    let (ok, said) = redrive(&broker, &["--last-seq", "2"]).await;
-    assert!(
-        !ok && said.contains("redrove 1") && said.contains("dead letter 2, which stays"),
-        "{said}"
-    );
+    let (ok, said) = redrive(&broker, &["--last-seq", "2", "--limit", "1"]).await;
+    assert!(ok && said.contains("redrove 1"), "{said}");
     rig.holds("DEAD", 4).await;
     let back = rig.answer("+ACK").await;
     let headers = back.headers.as_ref().expect("headers");
     assert_eq!((&*back.subject, &*back.payload), ("jobs.a", &b"first"[..]));
     assert_eq!(
-        [
-            header(headers, "Trace"),
-            header(headers, "Weir-Original-Msg-Id")
-        ],
+        [header(headers, "Trace"), header(headers, "Nats-Msg-Id")],
         ["1", "id"]
     );
     assert!(headers.get("Weir-Dead-Letter-Reason").is_none());
@@ -460,17 +456,67 @@ async fn a_redrive_that_could_not_delete_is_repeated_without_a_duplicate() {
         .args(["redrive", "DEAD", "--server", &server])
         .spawn()
         .expect("weir can be started");
-    rig.holds("JOBS", 1).await;
+    assert_eq!(rig.answer("+ACK").await.payload, "jobs.1");
     first.kill().and_then(|()| first.wait()).expect("it ends");
     rig.holds("DEAD", 1).await;
 
     let (ok, said) = redrive(&broker, &[]).await;
     assert!(ok && said.contains("redrove 1"), "{said}");
     rig.holds("DEAD", 0).await;
-    assert_eq!(
-        rig.ok("STREAM.INFO.JOBS", json!({})).await["state"]["last_seq"],
-        2
-    );
+    let info = rig.ok("CONSUMER.INFO.JOBS.c", json!({})).await;
+    assert_eq!(info["num_pending"], 0);
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn a_redrive_reaches_one_consumer_survives_restarts_and_can_fail_again() {
+    let (rig, broker, _dir) = standalone().await;
+    rig.target("CREATE", json!({})).await;
+    rig.origin(json!({"max_msgs_per_subject": 1})).await;
+    rig.fail("jobs.price").await;
+    rig.reaches([0, 1, 0], None).await;
+    rig.publish("jobs.price", &[], "newer").await;
+    rig.answer("+ACK").await;
+    let (ok, said) = redrive(&broker, &[]).await;
+    assert!(ok && said.contains("redrove 1"), "{said}");
+
+    // From the log, and from a checkpoint.
+    let broker = Broker::start(broker.kill().await).await;
+    let broker = Broker::start(broker.stop().await).await;
+    let rig = Rig::of(&broker).await;
+    let state = rig.ok("STREAM.INFO.JOBS", json!({})).await["state"].take();
+    assert_eq!([&state["first_seq"], &state["last_seq"]], [2, 2]);
+    for deliveries in 1..=2 {
+        let back = rig.answer("-NAK").await;
+        assert_eq!(back.subject.as_str(), "jobs.price");
+        assert_eq!(back.payload, "jobs.price");
+        let reply = back.reply.expect("an ack subject");
+        assert!(reply.contains(&format!(".c.{deliveries}.1.")), "{reply}");
+    }
+    rig.reaches([0, 2, 0], None).await;
+    let again = rig.letter(2).await.headers;
+    assert_eq!(header(&again, "Weir-Dead-Letter-Reason"), "max_deliver");
+    assert_eq!(header(&again, "Weir-Dead-Letter-Sequence"), "1");
+}
+
+#[tokio::test]
+async fn a_redrive_request_is_refused_unless_it_fits_its_consumer() {
+    let (rig, _broker, _dir) = standalone().await;
+    rig.origin(json!({})).await;
+    let filtered = consumer(json!({"filter_subject": "jobs.a"}));
+    rig.ok("CONSUMER.CREATE.JOBS.c", filtered).await;
+    for (tokens, why) in [
+        ("c", "valid message"),
+        ("c.1.1.0.1.0.jobs.a", "valid message"),
+        ("c.1.1.1.1.2.jobs.a", "valid message"),
+        ("c.1.1.1.1.99.jobs.a", "valid message"),
+        ("c.1.1.1.1.0.jobs.b", "filters"),
+        ("d.1.1.1.1.0.jobs.a", "not found"),
+    ] {
+        let call = format!("CONSUMER.REDRIVE.JOBS.{tokens}");
+        let refusal = rig.refusal(&call, json!({})).await;
+        assert!(refusal.contains(why), "{tokens}: {refusal}");
+    }
 }
 
 #[tokio::test]
@@ -548,8 +594,13 @@ async fn every_dead_letter_is_copied_once_while_leaders_are_killed() {
     }
     let (ok, said) = redrive(cluster.broker(0), &[]).await;
     assert!(ok, "{said}");
-    rig.holds("JOBS", ROUNDS * EACH).await;
     rig.holds("DEAD", 0).await;
+    let leader = cluster.settled(&context, "JOBS").await;
+    cluster.kill(leader).await;
+    while !payloads.is_empty() {
+        payloads.remove(&rig.answer("+ACK").await.payload);
+    }
+    rig.holds("JOBS", 0).await;
 }
 
 #[tokio::test]

@@ -19,7 +19,7 @@ use crate::format::{
     Stream, new_id,
 };
 use crate::repository::Uploads;
-use crate::{Account, Repository, order};
+use crate::{Account, Repository, detached, order};
 
 const CHUNK_BYTES: usize = 512 * 1024;
 const WINDOW_BYTES: usize = 8 * 1024 * 1024;
@@ -55,8 +55,6 @@ pub(crate) struct Stored {
     extended: Option<(Stream, Index)>,
     /// An upper bound for the part of the stream's size that is in newly stored messages.
     added_bytes: u64,
-    /// Whether a newly stored message was redriven, or is the dead letter of a redriven one.
-    has_redriven: bool,
 }
 
 impl Stored {
@@ -129,7 +127,7 @@ pub(crate) struct Captured {
     pub shortfall: Option<String>,
     /// It still has every message of an earlier reading of this backup.
     pub is_extended: bool,
-    /// A message that this reading added has been redriven.
+    /// A redriven message has reached a consumer, or has failed again, since the earlier reading.
     pub has_redriven: bool,
 }
 
@@ -173,8 +171,13 @@ pub(crate) async fn capture(
                     let shortfall = (lost > 0)
                         .then(|| format!("{lost} {LOST_IN_ARCHIVE}"))
                         .or(shortfall);
+                    let has_redriven = match &mut stored.extended {
+                        Some((_, earlier)) => {
+                            detached::merge(&mut earlier.consumers, &files.consumers)?
+                        }
+                        None => false,
+                    };
                     let is_extended = extend(&mut stored, &mut info, &mut files);
-                    let has_redriven = stored.has_redriven;
                     let mut stream = finish(account, name, stored, *info, files, uploads).await?;
                     stream.incarnation = incarnation;
                     return Ok(Some(Captured {
@@ -343,7 +346,6 @@ async fn pass(
             }
             segment.add(&entry, &mut reader);
             stored.added_bytes += MESSAGE_OVERHEAD_BYTES + content_bytes(&entry) as u64;
-            stored.has_redriven |= stored.extended.is_some() && is_redriven(&entry);
             if segment.is_full() {
                 stored.segments.extend(
                     std::mem::take(&mut segment)
@@ -483,15 +485,6 @@ impl Seen {
         }
         Ok(())
     }
-}
-
-/// A dead letter keeps the header under a longer name.
-fn is_redriven(message: &Entry) -> bool {
-    let id = format!("Nats-Msg-Id: {}", client::REDRIVE_ID_PREFIX);
-    message
-        .headers
-        .windows(id.len())
-        .any(|it| it == id.as_bytes())
 }
 
 fn content_bytes(message: &Entry) -> usize {

@@ -19,6 +19,7 @@ mod catalog;
 mod cipher;
 mod consumer;
 mod create;
+mod detached;
 mod envelope;
 pub mod format;
 mod history;

@@ -29,7 +29,7 @@ enum Flow {
     /// A copy from a work queue or an interest stream, which removes the copied messages.
     Drain,
     DeadLetter,
-    /// `weir redrive` sends dead letters back.
+    /// `weir redrive` sends dead letters back to the consumers of their origin.
     Redrive,
 }
 
@@ -145,6 +145,11 @@ impl Reading {
         self.round = round;
         self.reads[at] += 1;
         Some(at)
+    }
+
+    /// Whether dead letters can return to the consumers of this stream.
+    pub fn takes_redrives(&self, stream: usize) -> bool {
+        (self.precedences.iter()).any(|it| it.flow == Flow::Redrive && it.then == stream)
     }
 
     /// Records that a stream was read, and schedules further reads. `lost_age` is set if messages left the stream

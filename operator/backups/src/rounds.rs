@@ -71,7 +71,12 @@ pub(crate) async fn read_streams(
             .last_seq
             .saturating_sub(surveyed.state.messages);
         let (base, removed) = match (saved.streams.get(&at), parents.get(&label)) {
-            (Some(earlier), _) if has_nothing_new(account, earlier).await => continue,
+            // A redrive changes a consumer, and adds no message.
+            (Some(earlier), _)
+                if !reading.takes_redrives(at) && has_nothing_new(account, earlier).await =>
+            {
+                continue;
+            }
             (Some(earlier), _) => {
                 uploads.wait_until(0).await?;
                 (
@@ -100,7 +105,7 @@ pub(crate) async fn read_streams(
                 let age = previous_read
                     .filter(|_| is_extended)
                     .map_or(Duration::MAX, |it| it.elapsed());
-                let has_lost = stream.last_seq - stream.messages > removed;
+                let has_lost = has_redriven || stream.last_seq - stream.messages > removed;
                 for exhausted in reading.note(at, has_lost.then_some(age)) {
                     saved.lacks(exhausted, STILL_MOVING);
                 }

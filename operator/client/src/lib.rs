@@ -35,5 +35,3 @@ pub use login::{Credentials, Login};
 /// `weir redrive` leaves a dead letter in its stream for at least this long. So a backup that reads the stream twice within
 /// this time has seen every dead letter that was redriven in between.
 pub const REDRIVE_AGE_MIN: std::time::Duration = std::time::Duration::from_secs(3);
-/// Begins the `Nats-Msg-Id` of a redriven message.
-pub const REDRIVE_ID_PREFIX: &str = "redrive:";

@@ -1,28 +1,30 @@
-//! `weir redrive`: publishes dead letters to their original subjects again.
+//! `weir redrive`: gives dead letters back to the consumers that failed on them.
 //!
-//! A dead letter is deleted only after its origin has acknowledged it. Its `Nats-Msg-Id` is derived from its place in the
-//! dead-letter stream, so the origin drops what a run repeats after an interruption between the two steps.
+//! A dead letter is deleted only after its consumer has committed a copy. The consumer recognizes it by its place in the
+//! dead-letter stream, and so ignores what a run repeats after an interruption between the two steps.
 
 mod letter;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use async_nats::HeaderMap;
 use bytes::Bytes;
-use client::{Endpoint, REDRIVE_AGE_MIN, REDRIVE_ID_PREFIX};
-use futures::future::join_all;
-use jetstream_api::config::{Retention, StreamConfig};
-use serde::Deserialize;
+use client::{Endpoint, REDRIVE_AGE_MIN, RequestError};
+use jetstream_api::consumer::config::{AckPolicy, ConsumerConfig};
+use serde::de::IgnoredAny;
+use tokio::time::{Instant, sleep};
 
 pub use letter::Letter;
 
-/// Dead letters that are published before the first of them is deleted, and the bytes after which no other is added.
-const WINDOW_MESSAGES: usize = 64;
-const WINDOW_BYTES: usize = 8 * 1024 * 1024;
 /// Most distinct origins, and most distinct notes, that a run remembers.
 const REMEMBERED_MAX: usize = 1024;
+/// How long a run waits for a full consumer to finish a message, and how often it tries meanwhile.
+const FULL_WAIT_MAX: Duration = Duration::from_secs(60);
+const FULL_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The longest subject of a request. It leaves space for the rest of a control line of the default size.
+const SUBJECT_BYTES_MAX: usize = 3968;
 
 /// Which dead letters to send back. All conditions must hold.
 #[derive(Clone, Debug, Default)]
@@ -56,21 +58,14 @@ pub struct Redrive<'a> {
     pub stop: &'a AtomicBool,
 }
 
-/// A dead letter on its way back.
+/// The request that sends a dead letter back.
 struct Return {
-    seq: u64,
-    origin: String,
     subject: String,
-    headers: HeaderMap,
-    payload: Bytes,
+    body: Bytes,
 }
 
-/// What decides whether a stream would keep a message.
-struct Origin {
-    config: client::Document<StreamConfig>,
-    /// The filters of its consumers, if it keeps only what they want.
-    interest: Option<Vec<String>>,
-}
+/// The consumers of a stream by name; `None` if the stream does not exist.
+type Origin = Option<BTreeMap<String, ConsumerConfig>>;
 
 impl Selection {
     fn includes(&self, letter: &Letter) -> bool {
@@ -116,11 +111,11 @@ impl Redrive<'_> {
             .last_seq
             .min(selection.last_seq.unwrap_or(u64::MAX));
         if !self.dry_run && stream.state.messages > 0 {
-            tokio::time::sleep(REDRIVE_AGE_MIN).await;
+            sleep(REDRIVE_AGE_MIN).await;
         }
         let mut next_seq = selection.first_seq.unwrap_or(1);
         let mut left = selection.limit.unwrap_or(u64::MAX);
-        let (mut origins, mut window, mut bytes) = (BTreeMap::new(), Vec::new(), 0);
+        let mut origins = BTreeMap::new();
         while left > 0
             && !self.stop.load(Ordering::Relaxed)
             && let Some(stored) = self.endpoint.first_from(name, next_seq).await?
@@ -136,123 +131,95 @@ impl Redrive<'_> {
                     summary.skip(why);
                     continue;
                 }
-                Ok(_) if self.dry_run => {
-                    list(&letter)?;
-                    summary.redriven += 1;
-                }
-                Ok(one) => window.push(one),
+                Ok(_) if self.dry_run => list(&letter)?,
+                Ok(request) => self.send_back(letter.seq, &request).await?,
             }
+            summary.redriven += 1;
             left -= 1;
-            bytes += letter.size();
-            if window.len() == WINDOW_MESSAGES || bytes >= WINDOW_BYTES {
-                self.send(std::mem::take(&mut window), summary).await?;
-                bytes = 0;
-            }
         }
-        self.send(window, summary).await
+        Ok(())
     }
 
-    /// The message to publish, or why the dead letter stays.
+    /// The request to send, or why the dead letter stays.
     async fn prepare(
         &self,
         letter: &Letter,
-        origins: &mut BTreeMap<String, Option<Origin>>,
+        origins: &mut BTreeMap<String, Origin>,
     ) -> Result<Result<Return, String>> {
-        let name = letter.field("Stream").filter(|name| is_stream_name(name));
-        let (Some(name), Some(subject)) = (name, letter.field("Subject")) else {
+        let stream = letter.field("Stream").filter(|name| is_stream_name(name));
+        let (Some(stream), Some(name), Some((request, body))) =
+            (stream, letter.field("Consumer"), letter.original())
+        else {
             return Ok(Err(match letter.field("Bridge") {
                 Some(bridge) => format!("no origin stream: written by the bridge {bridge:?}"),
-                None => "no origin stream: the dead-letter headers are missing".to_owned(),
+                None => "the dead-letter headers are missing or invalid".to_owned(),
             }));
         };
-        if !origins.contains_key(name) {
+        if !origins.contains_key(stream) {
             if origins.len() == REMEMBERED_MAX {
                 origins.clear();
             }
-            origins.insert(name.to_owned(), Origin::find(self.endpoint, name).await?);
+            origins.insert(stream.to_owned(), self.find_origin(stream).await?);
         }
-        let obstacle = match &origins[name] {
-            _ if name == self.stream => Some("is the dead-letter stream itself"),
-            Some(origin) => origin.obstacle(subject),
-            None => Some("does not exist"),
+        let Some(consumers) = &origins[stream] else {
+            return Ok(Err(format!("the origin {stream} does not exist")));
         };
-        if let Some(obstacle) = obstacle {
-            return Ok(Err(format!("the origin {name} {obstacle}")));
+        if let Some(obstacle) = obstacle(consumers.get(name), request.subject) {
+            return Ok(Err(format!("the consumer {name:?} of {stream} {obstacle}")));
         }
-        let Some((original, payload)) = letter.original() else {
-            return Ok(Err("the original's headers are not valid text".to_owned()));
-        };
-        let mut guarded = original.clone();
-        guarded.insert("Nats-Expected-Stream", name);
-        let id = format!(
-            "{REDRIVE_ID_PREFIX}{}:{}:{}",
-            self.stream, letter.seq, letter.time
-        );
-        guarded.insert("Nats-Msg-Id", id);
-        let max_msg_size = origins[name]
-            .as_ref()
-            .and_then(|origin| client::limit(origin.config.max_msg_size.into()));
-        let max_msg_size = max_msg_size.unwrap_or(u64::MAX);
-        let limit = max_msg_size.min(self.endpoint.client.max_payload() as u64);
-        let fits = |headers: &HeaderMap| {
-            let size = letter::encoded_size(headers);
-            size <= usize::from(u16::MAX) && (size + payload.len()) as u64 <= limit
-        };
-        // A message at the size limit has no space for the id.
-        let Some(headers) = [guarded, original].into_iter().find(fits) else {
-            return Ok(Err(format!(
-                "larger than the origin {name} or the server accepts"
-            )));
-        };
-        Ok(Ok(Return {
-            seq: letter.seq,
-            origin: name.to_owned(),
-            subject: subject.to_owned(),
-            headers,
-            payload,
-        }))
+        let api = &self.endpoint.api;
+        let subject = format!("{api}.CONSUMER.REDRIVE.{stream}.{name}.{request}");
+        if subject.len() > SUBJECT_BYTES_MAX || body.len() > self.endpoint.client.max_payload() {
+            return Ok(Err("larger than the server accepts".to_owned()));
+        }
+        Ok(Ok(Return { subject, body }))
     }
 
-    /// Finishes all of the window that can be finished before it reports the first failure.
-    async fn send(&self, window: Vec<Return>, summary: &mut Summary) -> Result<()> {
-        let outcomes = join_all(window.iter().map(|one| async move {
-            let (seq, origin) = (one.seq, &one.origin);
-            let published = self.publish(one).await;
-            published.with_context(|| {
-                format!("{origin} did not confirm dead letter {seq}, which stays")
-            })?;
-            let deleted = self.endpoint.delete_message(self.stream, seq).await;
-            deleted.with_context(|| {
-                format!("dead letter {seq} is back in {origin}, but was not deleted")
-            })
-        }))
-        .await;
-        summary.redriven += outcomes.iter().flatten().count() as u64;
-        outcomes.into_iter().collect()
+    async fn find_origin(&self, stream: &str) -> Result<Origin> {
+        if self.endpoint.find_stream(stream).await?.is_none() {
+            return Ok(None);
+        }
+        let consumers = self.endpoint.consumers(stream).await?.into_iter();
+        let configs =
+            consumers.map(|info| (info.name.clone(), ConsumerConfig::clone(&info.config)));
+        Ok(Some(configs.collect()))
     }
 
-    async fn publish(&self, one: &Return) -> Result<()> {
-        match one.headers.get("Nats-Msg-Id") {
-            Some(_) => client::retry(|| self.publish_once(one)).await,
-            None => self.publish_once(one).await,
+    async fn send_back(&self, seq: u64, request: &Return) -> Result<()> {
+        let submitted = self.submit(request).await;
+        submitted
+            .with_context(|| format!("its consumer did not take dead letter {seq}, which stays"))?;
+        let deleted = self.endpoint.delete_message(self.stream, seq).await;
+        deleted.with_context(|| {
+            format!("dead letter {seq} is back with its consumer, but was not deleted")
+        })
+    }
+
+    /// Repeats the request during an outage, and while the consumer is full.
+    async fn submit(&self, request: &Return) -> Result<()> {
+        let deadline = Instant::now() + FULL_WAIT_MAX;
+        loop {
+            let Err(error) = client::retry(|| self.submit_once(request)).await else {
+                return Ok(());
+            };
+            let may_wait = Instant::now() < deadline && !self.stop.load(Ordering::Relaxed);
+            match error.downcast_ref::<RequestError>() {
+                Some(refused @ RequestError::Refused { .. })
+                    if refused.is_transient() && may_wait => {}
+                Some(RequestError::Refused { .. }) => return Err(error),
+                _ => {
+                    return Err(error.context(
+                        "a redrive needs Weir brokers at feature level 6, and permission for CONSUMER.REDRIVE",
+                    ));
+                }
+            }
+            sleep(FULL_RETRY_DELAY).await;
         }
     }
 
-    async fn publish_once(&self, one: &Return) -> Result<()> {
-        #[derive(Deserialize)]
-        struct Ack {
-            stream: String,
-        }
-        let mut request = async_nats::Request::new().payload(one.payload.clone());
-        if !one.headers.is_empty() {
-            request = request.headers(one.headers.clone());
-        }
-        let ack: Ack = self.endpoint.send(&one.subject, request).await?;
-        ensure!(
-            ack.stream == one.origin,
-            "the stream {:?} answered",
-            ack.stream
-        );
+    async fn submit_once(&self, request: &Return) -> Result<()> {
+        let message = async_nats::Request::new().payload(request.body.clone());
+        let _: IgnoredAny = self.endpoint.send(&request.subject, message).await?;
         Ok(())
     }
 }
@@ -269,48 +236,19 @@ impl Summary {
     }
 }
 
-impl Origin {
-    async fn find(endpoint: &Endpoint, name: &str) -> Result<Option<Origin>> {
-        let Some(stream) = endpoint.find_stream(name).await? else {
-            return Ok(None);
-        };
-        let mut interest = None;
-        if stream.config.retention == Retention::Interest {
-            let consumers = endpoint.consumers(name).await?;
-            let filters = consumers.iter().flat_map(|consumer| {
-                let filters = Vec::from_iter(consumer.config.filters());
-                if filters.is_empty() {
-                    vec![">"]
-                } else {
-                    filters
-                }
-            });
-            interest = Some(filters.map(str::to_owned).collect());
-        }
-        let config = stream.config;
-        Ok(Some(Origin { config, interest }))
-    }
-
-    /// Why a publish would not put the message back as it was. It also keeps forged headers from making this program
-    /// publish to subjects that no stream stores.
-    fn obstacle(&self, subject: &str) -> Option<&'static str> {
-        let has = |filter: &str| matches(filter, subject);
-        let transform = self.config.subject_transform.as_ref();
-        if !subject::is_valid_publish(subject.as_bytes())
-            || !self.config.subjects.iter().any(|filter| has(filter))
-        {
-            Some("takes no publishes on the original subject")
-        } else if transform.is_some_and(|it| it.src.is_empty() || has(&it.src)) {
-            Some("would transform the subject again")
-        } else if self.config.no_ack {
-            Some("does not acknowledge publishes")
-        } else if (self.interest.as_ref())
-            .is_some_and(|filters| !filters.iter().any(|filter| has(filter)))
-        {
-            Some("has interest retention and no consumer for the subject")
-        } else {
-            None
-        }
+/// Why a consumer cannot take a message with this subject.
+fn obstacle(consumer: Option<&ConsumerConfig>, subject: &str) -> Option<&'static str> {
+    let Some(config) = consumer else {
+        return Some("does not exist");
+    };
+    let is_selected =
+        config.filters().next().is_none() || config.filters().any(|it| matches(it, subject));
+    if !is_selected || !subject::is_valid_publish(subject.as_bytes()) {
+        Some("does not select the original subject")
+    } else if config.ack_policy != AckPolicy::Explicit {
+        Some("has no explicit acks")
+    } else {
+        None
     }
 }
 

@@ -105,7 +105,7 @@ enum Command {
         #[command(subcommand)]
         command: Box<set_aside::Command>,
     },
-    /// Send dead letters back to the streams they came from.
+    /// Send dead letters back to the consumers that failed on them.
     Redrive(Box<Reporting<redrive::Options>>),
     /// Let blocked keys of a consumer with per-key order continue.
     Release(Box<Reporting<release::Options>>),

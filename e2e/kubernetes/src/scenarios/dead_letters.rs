@@ -59,7 +59,14 @@ pub async fn copied_and_redriven(world: &mut World) -> anyhow::Result<Outcome> {
         &["redrive", "FAILED"],
     )
     .await?;
-    holds(&context, [JOBS, 0]).await;
+    holds(&context, [0, 0]).await;
+    wait(SOON, "the consumer has the redriven jobs", async || {
+        let stream = context.get_stream("INVOICES").await?;
+        let waiting = stream.consumer_info("mailer").await?.num_pending;
+        ensure!(waiting == JOBS, "it has {waiting}");
+        Ok(())
+    })
+    .await;
     place
         .kubectl("delete namespace dead-letters --wait=false")
         .await?;

@@ -68,6 +68,27 @@ impl Site {
         }
     }
 
+    /// Acknowledges every job that the worker can fetch now. A redriven one is in no stream.
+    pub(super) async fn take_jobs(&self) -> BTreeSet<Vec<u8>> {
+        let mut jobs = BTreeSet::new();
+        let pull = json!({"batch": 1, "no_wait": true}).to_string();
+        let subject = "$JS.API.CONSUMER.MSG.NEXT.JOBS.worker";
+        let inbox = self.client.new_inbox();
+        let mut deliveries = self.client.subscribe(inbox.clone()).await.unwrap();
+        loop {
+            self.client
+                .publish_with_reply(subject, inbox.clone(), pull.clone().into())
+                .await
+                .unwrap();
+            let job = deliveries.next().await.unwrap();
+            let Some(reply) = job.reply else {
+                return jobs;
+            };
+            self.client.request(reply, "+ACK".into()).await.unwrap();
+            jobs.insert(job.payload.to_vec());
+        }
+    }
+
     pub(super) async fn jobs(&self) -> BTreeSet<Vec<u8>> {
         let mut jobs = BTreeSet::new();
         // The queue first, because its waiting dead letters move on.
@@ -129,7 +150,17 @@ async fn no_job_is_lost_between_a_queue_and_its_dead_letters() {
         ))
         .await
         .unwrap();
-        assert_eq!(site.jobs().await.len(), JOBS as usize);
+        // A redriven job that has failed again is in neither place until it is copied.
+        e2e::until("no dead letter waits", async || {
+            let info = site.call("CONSUMER.INFO.JOBS.worker", Value::Null).await;
+            (info["dead_letter"]["pending"] == 0)
+                .then_some(())
+                .ok_or(info.to_string())
+        })
+        .await;
+        let mut jobs = site.jobs().await;
+        jobs.extend(site.take_jobs().await);
+        assert_eq!(jobs.len(), JOBS as usize);
     }
 }
 

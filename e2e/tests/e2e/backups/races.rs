@@ -462,7 +462,7 @@ async fn jobs_that_are_redriven_into_a_full_queue_between_two_readings_are_saved
         never = redrive => never,
     }
     site.restore("--replace --no-safety-backup").await.unwrap();
-    assert_eq!(site.jobs().await.len(), JOBS as usize);
+    assert_eq!(site.take_jobs().await.len(), JOBS as usize);
 }
 
 #[tokio::test]

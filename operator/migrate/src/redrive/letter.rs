@@ -1,24 +1,21 @@
 //! A stored dead letter, and the message that it was.
 
-use std::str::FromStr as _;
-
 use anyhow::{Context as _, Result};
-use async_nats::{HeaderMap, HeaderName, HeaderValue};
 use bytes::Bytes;
-
 use client::StoredMessage;
+use jetstream_api::consumer::redrive::RedriveRequest;
+use jetstream_api::timestamp::Timestamp;
 
+const BLOCK_START: &[u8] = b"NATS/1.0";
 const PREFIX: &str = "Weir-Dead-Letter-";
 /// Starts the name of a header of the original that was renamed.
 const RENAMED_PREFIX: &str = "Weir-Dead-Letter-Original-";
-/// Has the original's `Nats-Msg-Id`, under which the origin would take the message for a duplicate.
-const ORIGINAL_ID: &str = "Weir-Original-Msg-Id";
 
 pub struct Letter {
     /// Its sequence in the dead-letter stream.
     pub seq: u64,
     /// When it was stored there.
-    pub(super) time: String,
+    time: String,
     headers: Vec<u8>,
     payload: Bytes,
 }
@@ -44,39 +41,49 @@ impl Letter {
         std::str::from_utf8(value).ok()
     }
 
-    pub(super) fn size(&self) -> usize {
-        self.headers.len() + self.payload.len()
-    }
-
-    /// The original's headers and payload, without the headers that were instructions for its first publish. `None` if a
-    /// client library cannot send them.
-    pub(super) fn original(&self) -> Option<(HeaderMap, Bytes)> {
-        let in_payload = self.field("Header-Bytes");
-        let (block, payload) = match in_payload {
+    /// The original as a request and its body. `None` if the headers do not describe one.
+    pub(super) fn original(&self) -> Option<(RedriveRequest<'_>, Bytes)> {
+        let (header_bytes, body) = match self.field("Header-Bytes") {
             Some(length) => {
                 let length: usize = length.parse().ok()?;
-                (self.payload.get(..length)?, self.payload.slice(length..))
+                let block = self.payload.get(..length)?;
+                let is_block = block.starts_with(BLOCK_START) && block.ends_with(b"\r\n\r\n");
+                is_block.then(|| (length, self.payload.clone()))?
             }
-            None => (&self.headers[..], self.payload.clone()),
+            None => {
+                let block = self.original_headers();
+                (
+                    block.len(),
+                    Bytes::from([&block[..], &self.payload[..]].concat()),
+                )
+            }
         };
-        let mut headers = HeaderMap::new();
-        for (name, value) in lines(block) {
-            let name = std::str::from_utf8(name).ok()?;
-            let name = match name.strip_prefix(RENAMED_PREFIX) {
-                _ if in_payload.is_some() => name,
+        let request = RedriveRequest {
+            letter_seq: self.seq,
+            letter_time_ns: Timestamp::parse(&self.time)?.0,
+            seq: self.field("Sequence")?.parse().ok()?,
+            time_ns: Timestamp::parse(self.field("Time")?)?.0,
+            header_bytes,
+            subject: self.field("Subject")?,
+        };
+        (request.seq > 0 && request.time_ns >= 0).then_some((request, body))
+    }
+
+    /// The header block of the original; empty if it had no headers.
+    fn original_headers(&self) -> Vec<u8> {
+        let mut block = Vec::new();
+        for (name, value) in lines(&self.headers) {
+            let name = match name.strip_prefix(RENAMED_PREFIX.as_bytes()) {
                 Some(original) => original,
-                None if name.starts_with(PREFIX) => continue,
+                None if name.starts_with(PREFIX.as_bytes()) => continue,
                 None => name,
             };
-            let name = match name {
-                "Nats-Msg-Id" => ORIGINAL_ID,
-                _ if name.starts_with("Nats-") => continue,
-                _ => name,
-            };
-            let value = HeaderValue::from_str(std::str::from_utf8(value).ok()?).ok()?;
-            headers.append(HeaderName::from_str(name).ok()?, value);
+            block.extend([name, b": ", value, b"\r\n"].concat());
         }
-        Some((headers, payload))
+        match block.is_empty() {
+            true => block,
+            false => [BLOCK_START, b"\r\n", &block, b"\r\n"].concat(),
+        }
     }
 }
 
@@ -88,16 +95,4 @@ fn lines(block: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
             let (name, value) = line.split_at(line.iter().position(|byte| *byte == b':')?);
             Some((name, value[1..].trim_ascii()))
         })
-}
-
-/// Bytes that the headers take of `max_payload`.
-pub(super) fn encoded_size(headers: &HeaderMap) -> usize {
-    let lines = headers.iter().flat_map(|(name, values)| {
-        let name: &str = name.as_ref();
-        (values.iter()).map(|value| name.len() + ": \r\n".len() + value.as_str().len())
-    });
-    match lines.sum() {
-        0 => 0,
-        bytes => "NATS/1.0\r\n\r\n".len() + bytes,
-    }
 }
