@@ -348,6 +348,15 @@ groups:
           summary: Consumer {{ $labels.consumer }} of stream {{ $labels.stream }} in account {{ with printf "weir_account_info{account=%q}" $labels.account | query }}{{ first . | label "name" }}{{ else }}{{ $labels.account }}{{ end }} acknowledges nothing
           description: Messages are waiting, but its workers are gone, hang, or may not publish acks.
           runbook_url: docs/on-call/troubleshooting.md#weirconsumerstalled
+      - alert: WeirConsumerBehind
+        expr: |
+          max by (namespace, cluster, account, stream, consumer) (weir_consumer_oldest_unfinished_message_age_seconds) > 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Consumer {{ $labels.consumer }} of stream {{ $labels.stream }} in account {{ with printf "weir_account_info{account=%q}" $labels.account | query }}{{ first . | label "name" }}{{ else }}{{ $labels.account }}{{ end }} has an old unfinished message
+          description: A message that was stored more than an hour ago is still undelivered or unacknowledged.
+          runbook_url: docs/on-call/troubleshooting.md#weirconsumerbehind
       - alert: WeirPoisonMessage
         expr: max by (namespace, cluster, account, stream, consumer) (weir_consumer_oldest_message_deliveries) >= 10
         for: 5m

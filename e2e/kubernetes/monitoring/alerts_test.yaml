@@ -207,6 +207,18 @@ tests:
         exp_samples:
           - {labels: '{alertname="WeirDeadLettersBlocked", consumer="stuck"}', value: 1}
           - {labels: '{alertname="WeirDeadLettersDropped", consumer="lossy"}', value: 1}
+  - name: a message that stays unfinished, also across a leader change, but not a short replay
+    interval: 1m
+    input_series:
+      - {series: 'weir_consumer_oldest_unfinished_message_age_seconds{pod="c-0", consumer="behind"}', values: "3660+60x9 stale"}
+      - {series: 'weir_consumer_oldest_unfinished_message_age_seconds{pod="c-1", consumer="behind"}', values: "_x10 4260+60x10"}
+      - {series: 'weir_consumer_oldest_unfinished_message_age_seconds{pod="c-0", consumer="replay"}', values: "86400x9 0x10"}
+      - {series: 'weir_consumer_oldest_unfinished_message_age_seconds{pod="c-0", consumer="busy"}', values: "600x20"}
+    promql_expr_test:
+      - expr: 'count by (consumer) (ALERTS{alertstate="firing", alertname="WeirConsumerBehind"})'
+        eval_time: 17m
+        exp_samples:
+          - {labels: '{consumer="behind"}', value: 1}
   - name: keys that stay blocked, also across a leader change, and delivery that stays held back
     interval: 1m
     input_series:

@@ -201,7 +201,7 @@ impl Timeline {
     }
 
     /// The stream time at which a message was stored.
-    pub(crate) fn stored_at(&self, seq: u64, timestamp_ns: i64) -> i64 {
+    pub fn stored_at(&self, seq: u64, timestamp_ns: i64) -> i64 {
         let Some(steps) = &self.steps else {
             return timestamp_ns;
         };

@@ -268,6 +268,8 @@ definitions! {
         "How long messages have waited for workers without any ack; 0 if none wait, or the consumer is paused.";
     CONSUMER_OLDEST_DELIVERIES: GAUGE "weir_consumer_oldest_message_deliveries" ["account", "stream", "consumer"]
         "How often the oldest message in flight was delivered; 0 if there is none.";
+    CONSUMER_UNFINISHED_AGE: GAUGE "weir_consumer_oldest_unfinished_message_age_seconds" ["account", "stream", "consumer"]
+        "Age of the oldest message that is undelivered or unacknowledged; 0 if there is none, or the consumer is paused.";
     CONSUMER_ABANDONED: COUNTER "weir_consumer_abandoned_messages_total" ["account", "stream", "consumer"]
         "Messages that reached `max_deliver` under this leader, and were neither kept as dead letters nor block a key.";
     DEAD_LETTERS_PENDING: GAUGE "weir_consumer_dead_letters_pending" ["account", "stream", "consumer"]

@@ -246,6 +246,8 @@ fn fill_consumer(names: [&str; 3], numbers: &ConsumerNumbers, sheet: &mut Sheet)
         );
         sheet.put(&CONSUMER_STALLED, &names, numbers.stalled.as_secs_f64());
     }
+    let age_s = numbers.unfinished_age.as_secs_f64();
+    sheet.put(&CONSUMER_UNFINISHED_AGE, &names, age_s);
     if let Some(dead) = &numbers.dead_letter {
         sheet.count(&DEAD_LETTERS_PENDING, &names, dead.pending);
         sheet.count(&DEAD_LETTERS_BLOCKED, &names, dead.error.is_some().into());
@@ -259,6 +261,7 @@ fn add(sum: &mut ConsumerNumbers, more: &ConsumerNumbers) {
     sum.num_ack_pending += more.num_ack_pending;
     sum.num_redelivered += more.num_redelivered;
     sum.num_waiting += more.num_waiting;
+    sum.unfinished_age = sum.unfinished_age.max(more.unfinished_age);
     if let Some(more) = &more.dead_letter {
         let sum = sum.dead_letter.get_or_insert_default();
         sum.pending += more.pending;

@@ -50,7 +50,7 @@ use choice::Candidate;
 pub use dead_letters::MAX_DEAD_LETTERS_WAITING;
 pub use exhaustion::MAX_BLOCKED_KEYS;
 use isolation::Isolation;
-pub use liveness::Liveness;
+pub use liveness::{Liveness, Unfinished};
 use pace::Pace;
 use priority::Load;
 pub use pulls::PullSnapshot;

@@ -8,6 +8,7 @@ use coordination::info::MetaCluster;
 pub use groups::{Queue, RaftGroup};
 use jetstream::api::ClusterInfo;
 use jetstream::api::stream::StreamInfo;
+use jetstream::consumer::delivery::Unfinished;
 use jetstream::consumer::{
     ConsumerInfo, DeadLetterInfo, Delivery, DeliveryRateInfo, SchedulingInfo,
 };
@@ -43,6 +44,8 @@ pub struct ConsumerNumbers {
     /// See [`Delivery::oldest_in_flight`]; zero if there is none.
     pub oldest_seq: u64,
     pub oldest_deliveries: u64,
+    /// The age of the oldest message that the consumer has not finished, delivered or not; zero if there is none.
+    pub unfinished_age: Duration,
 }
 
 /// How long a consumer has been stalled: messages wait for its clients, and no ack arrives. The time counts from when
@@ -64,6 +67,25 @@ fn stalled(replica: &Replica, name: &str, delivery: &Delivery, now_ns: i64) -> D
     });
     let since_ns = delivery.waiting_since_ns().max(stored_ns.unwrap_or(0));
     elapsed(since_ns, delivery.wall_ns(now_ns))
+}
+
+/// When the oldest of a consumer's unfinished messages was stored. This waits for the disk if that part of the index is
+/// paged out, so call it without the lock of the consumers.
+fn oldest_stored_ns(replica: &Replica, name: &str, unfinished: Unfinished) -> Option<i64> {
+    let in_stream = replica.query(|machine| {
+        let store = machine.store();
+        let filters = &machine.consumers().get(name)?.filters;
+        let seq = store.next_matching(filters, unfinished.from_seq?)?;
+        let time_ns = store.time_of(seq).ok()??;
+        // Stream time does not count a step of the clock as age.
+        let timeline = machine.timeline();
+        Some(
+            timeline
+                .stored_at(seq, time_ns)
+                .saturating_add(timeline.offset_ns()),
+        )
+    });
+    in_stream.into_iter().chain(unfinished.redriven_ns).min()
 }
 
 fn elapsed(since_ns: i64, now_ns: i64) -> Duration {
@@ -112,8 +134,9 @@ impl Engine {
                 .collect()
         });
         let now_ns = local.replica.now_ns();
+        let mut unfinished = Vec::new();
         leadership.with_consumers(&local.replica, |consumers| {
-            for numbers in &mut numbers {
+            for (at, numbers) in numbers.iter_mut().enumerate() {
                 if let Some(delivery) = consumers.inspect(&local.replica, &numbers.name) {
                     let info = delivery.live_info();
                     numbers.num_pending = info.num_pending;
@@ -124,6 +147,8 @@ impl Engine {
                         .then(|| elapsed(liveness.last_abandoned_ns, now_ns));
                     (numbers.oldest_seq, numbers.oldest_deliveries) =
                         delivery.oldest_in_flight().unwrap_or_default();
+                    let wall_ns = delivery.wall_ns(now_ns);
+                    unfinished.extend(delivery.unfinished(now_ns).map(|it| (at, it, wall_ns)));
                     numbers.stalled = stalled(&local.replica, &numbers.name, delivery, now_ns);
                     numbers.scheduling = (local.replica)
                         .read(|machine| delivery.scheduling_info(now_ns, machine.store()));
@@ -136,6 +161,12 @@ impl Engine {
                 }
             }
         });
+        for (at, unfinished, wall_ns) in unfinished {
+            let numbers = &mut numbers[at];
+            if let Some(stored_ns) = oldest_stored_ns(&local.replica, &numbers.name, unfinished) {
+                numbers.unfinished_age = elapsed(stored_ns, wall_ns);
+            }
+        }
         for info in numbers.iter_mut().flat_map(|one| &mut one.dead_letter) {
             let origin = local.replica.key();
             coordination::dead_letters::check_route(self.meta(), &origin, info);

@@ -18,6 +18,15 @@ pub struct Liveness {
     pub(super) delayed_until_ns: i64,
 }
 
+/// Where the oldest of a consumer's unfinished messages are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Unfinished {
+    /// The oldest one in the stream is the first that matches the filters at or after this sequence.
+    pub from_seq: Option<u64>,
+    /// The timestamp of the oldest redriven message.
+    pub redriven_ns: Option<i64>,
+}
+
 impl Liveness {
     pub(super) fn note_ack(&mut self, now_ns: i64) {
         (self.acks, self.last_ack_ns) = (self.acks + 1, now_ns);
@@ -60,8 +69,7 @@ impl Delivery {
     /// Returns `None` if the broker itself holds the messages back, or if the consumer is about to expire. Also returns
     /// `None` if there is no backlog and all messages in flight are within their first ack wait or a NAK's delay.
     pub fn awaits_workers(&self, now_ns: i64) -> Option<u64> {
-        let is_left_behind = !self.config.is_durable() && !self.is_wanted();
-        if is_left_behind || self.config.direct || self.config.is_paused(self.wall_ns(now_ns)) {
+        if !self.expects_workers(now_ns) {
             return None;
         }
 
@@ -74,6 +82,34 @@ impl Delivery {
             }
             None => (has_backlog && !self.is_wanted()).then(|| self.state.first_undelivered()),
         }
+    }
+
+    /// `None` if the consumer has finished all of its messages, or if no worker is expected to.
+    pub fn unfinished(&self, now_ns: i64) -> Option<Unfinished> {
+        let pending = self.state.pending().keys().next().copied();
+        let undelivered = (self.scheduler.num_pending() > 0).then(|| self.first_undelivered());
+        let from_seq = pending.into_iter().chain(undelivered).min();
+        let redriven = self
+            .state
+            .detached()
+            .and_then(|it| it.redriven().values().next());
+        let redriven_ns = redriven.map(|redriven| redriven.message.time_ns);
+        let has_any = from_seq.is_some() || redriven_ns.is_some();
+        (has_any && self.expects_workers(now_ns)).then_some(Unfinished {
+            from_seq,
+            redriven_ns,
+        })
+    }
+
+    fn first_undelivered(&self) -> u64 {
+        let head = self.state.lanes().and_then(|lanes| lanes.oldest_head());
+        head.unwrap_or(self.scheduler.next_seq())
+    }
+
+    /// False for a consumer that is paused, belongs to a mirror or source, or is about to expire.
+    fn expects_workers(&self, now_ns: i64) -> bool {
+        let is_left_behind = !self.config.is_durable() && !self.is_wanted();
+        !is_left_behind && !self.config.direct && !self.config.is_paused(self.wall_ns(now_ns))
     }
 
     pub(super) fn note_delivery(&mut self, now_ns: i64) {

@@ -414,3 +414,18 @@ fn ack_all_of_a_redelivery_keeps_the_floor_below_pending_messages() {
         );
     }
 }
+
+#[test]
+fn the_oldest_unfinished_message_is_pending_or_undelivered() {
+    let oldest = |bench: &Bench| bench.delivery.unfinished(bench.now_ns)?.from_seq;
+    let mut bench = Bench::new(explicit(), 3);
+    assert_eq!(oldest(&bench), Some(1));
+    bench.pull("2", "r");
+    bench.ack("1.2.2", "+ACK", "");
+    assert_eq!(oldest(&bench), Some(1));
+    bench.ack("1.1.1", "+ACK", "");
+    assert_eq!(oldest(&bench), Some(3));
+    bench.pull("1", "r");
+    bench.ack("1.3.3", "+ACK", "");
+    assert_eq!(oldest(&bench), None);
+}
