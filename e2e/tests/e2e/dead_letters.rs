@@ -650,3 +650,27 @@ async fn the_example_works_with_weir_up_and_is_exported() {
     .await;
     assert!(!exported.contains("cannot express"), "{exported}");
 }
+
+#[tokio::test]
+async fn a_job_that_expires_unfinished_is_a_dead_letter_even_if_the_target_comes_later() {
+    let (rig, _broker, _dir) = standalone().await;
+    rig.origin(json!({"allow_msg_ttl": true})).await;
+    let metadata = json!({TARGET_KEY: "DEAD", "weir.dev/dead-letter-expired": "true"});
+    rig.ok(
+        "CONSUMER.CREATE.JOBS.c",
+        consumer(json!({"metadata": metadata})),
+    )
+    .await;
+    rig.publish("jobs.a", &[("Nats-TTL", "1s")], "late").await;
+    rig.holds("JOBS", 0).await;
+    rig.reaches([1, 0, 0], Some("does not exist")).await;
+    rig.target("CREATE", json!({})).await;
+    rig.reaches([0, 1, 0], None).await;
+    let letter = rig.letter(1).await;
+    assert_eq!(letter.payload, "late");
+    assert_eq!(
+        header(&letter.headers, "Weir-Dead-Letter-Reason"),
+        "expired"
+    );
+    assert_eq!(header(&letter.headers, "Weir-Dead-Letter-Deliveries"), "0");
+}

@@ -368,6 +368,10 @@ pub struct DeadLetter {
     /// `acceptDeadLettersFrom`.
     #[schemars(length(min = 1, max = 255), regex(pattern = r"^[^\s.*>/\\]+$"))]
     pub stream: String,
+    /// Also make a dead letter of a message that reaches the stream's maximum age or its TTL before the consumer has
+    /// finished it, delivered or not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub expired: bool,
 }
 
 /// What became of the consumer's dead letters.

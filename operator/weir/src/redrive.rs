@@ -27,7 +27,7 @@ pub struct Options {
     #[arg(long, value_name = "FILTER")]
     subject: Option<String>,
     /// Only dead letters with this reason.
-    #[arg(long, value_parser = ["max_deliver", "terminated", "too_large", "unmappable", "refused"])]
+    #[arg(long, value_parser = ["max_deliver", "terminated", "expired", "too_large", "unmappable", "refused"])]
     reason: Option<String>,
     /// Start at this sequence of the dead-letter stream.
     #[arg(long, value_name = "SEQ")]

@@ -41,6 +41,8 @@ pub const DEAD_LETTERS_FROM: &str = "weir.dev/dead-letters-from";
 
 /// The stream that gets a consumer's dead letters.
 pub const DEAD_LETTER_STREAM: &str = "weir.dev/dead-letter-stream";
+/// If `true`, a message that expires before the consumer has finished it becomes a dead letter.
+pub const DEAD_LETTER_EXPIRED: &str = "weir.dev/dead-letter-expired";
 pub const ORDER_BY: &str = "weir.dev/order-by";
 pub const ON_MAX_DELIVER: &str = "weir.dev/on-max-deliver";
 pub const FAIR_BY: &str = "weir.dev/fair-by";

@@ -274,10 +274,12 @@ impl Restore {
         matches!(self, Restore::Consumer { state, .. } if state.memory_bytes() > PART_MEMORY_BYTES)
     }
 
-    /// Whether this part gives a consumer [detached](crate::consumer::detached) messages.
+    /// Whether this part gives a consumer [detached](crate::consumer::detached) messages, or a setting that makes them.
     pub fn has_detached(&self) -> bool {
         match self {
-            Restore::Consumer { state, .. } => state.detached().is_some(),
+            Restore::Consumer { config, state, .. } => {
+                state.detached().is_some() || config.dead_letters_expired()
+            }
             Restore::Lanes(part) => {
                 (part.progress.facts().iter()).any(|fact| matches!(fact, Fact::Detached(_)))
             }

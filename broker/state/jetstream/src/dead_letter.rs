@@ -30,6 +30,7 @@ impl Failure<'_> {
     pub fn message(&self, original: &StoredMessage) -> Publish {
         let (reason, detail) = match self.reason {
             Reason::MaxDeliver => ("max_deliver", ""),
+            Reason::Expired => ("expired", ""),
             Reason::Terminated(detail) => ("terminated", &**detail),
         };
         let mut ours = Builder::new()

@@ -24,6 +24,7 @@ mod dead_letters;
 mod dedupe;
 mod effect;
 mod encoding;
+mod expired_letters;
 mod expiry;
 mod expiry_steps;
 mod fast;

@@ -4,7 +4,8 @@ use api::consumer::{Retry, Scheduling};
 use api::{Duration, Quantity};
 use client::fields::{Change, Field, STREAM_FIELDS, Unit, default_word};
 use jetstream_api::keys::{
-    BYTE_RATE, DEAD_LETTER_STREAM, LEASES, MESSAGE_RATE, SERVER_PREFIX, STALE_READS, WEIR_PREFIX,
+    BYTE_RATE, DEAD_LETTER_EXPIRED, DEAD_LETTER_STREAM, LEASES, MESSAGE_RATE, SERVER_PREFIX, STALE_READS,
+    WEIR_PREFIX,
 };
 use serde_json::{Map, Value, json};
 
@@ -245,7 +246,11 @@ pub(super) fn consumer(config: &Value) -> Map<String, Value> {
     builder.set("ack", ack(config));
     builder.set("retry", json!(Retry::from_metadata(&config["metadata"])));
     if let Some(stream) = config["metadata"][DEAD_LETTER_STREAM].as_str() {
-        builder.set("deadLetter", json!({ "stream": stream }));
+        let mut dead_letter = json!({ "stream": stream });
+        if config["metadata"][DEAD_LETTER_EXPIRED] == "true" {
+            dead_letter["expired"] = true.into();
+        }
+        builder.set("deadLetter", dead_letter);
     }
     let scheduling = Scheduling::from_metadata(&config["metadata"]);
     builder.set("scheduling", json!(scheduling.ok()));

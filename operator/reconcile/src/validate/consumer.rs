@@ -3,7 +3,7 @@
 use api::consumer::{AckPolicy, ConsumerType, DeliverPolicy, PriorityPolicy, ReplayPolicy, Retry};
 use api::{Consumer, Duration, Resource};
 use jetstream_api::consumer::retry::{MAX_DELAY_NS, MIN_DELAY_NS};
-use jetstream_api::keys::DEAD_LETTER_STREAM;
+use jetstream_api::keys::{DEAD_LETTER_EXPIRED, DEAD_LETTER_STREAM};
 use serde_json::{Value, json};
 
 use super::{Address, Approval, Invalid, ValidatedAsset, bytes, invalid, limit, nanos};
@@ -77,6 +77,9 @@ fn config(consumer: &Consumer) -> Result<Config, Invalid> {
     config.set("metadata", metadata);
     if let Some(dead_letter) = &spec.dead_letter {
         config.set_label(DEAD_LETTER_STREAM, &dead_letter.stream);
+        if dead_letter.expired {
+            config.set_label(DEAD_LETTER_EXPIRED, "true");
+        }
     }
     if let Some(threshold) = spec.inactive_threshold {
         config.set("inactive_threshold", threshold.as_nanos());

@@ -53,6 +53,7 @@ pub enum Reason {
     MaxDeliver,
     /// With the client's reason.
     Terminated(Arc<str>),
+    Expired,
 }
 
 /// A dead letter that waits to be copied. The target detects duplicates by its number.
@@ -98,9 +99,8 @@ impl Change {
     /// Whether a backup, which a client provides, may contain this change.
     pub(crate) fn is_restorable(&self) -> bool {
         match self {
-            Change::Redrive { message, .. } | Change::Letter(Letter { message, .. }) => {
-                is_deliverable(message)
-            }
+            Change::Redrive { message, .. } => is_deliverable(message),
+            Change::Letter(letter) => size_of_message(&letter.message) <= MAX_MESSAGE_BYTES,
             _ => false,
         }
     }
@@ -166,6 +166,8 @@ pub struct Detached {
     moves: u64,
     /// The number of dead letters that the target stream has confirmed.
     pub copied: u64,
+    /// The number of expired messages that could not be kept as dead letters.
+    pub dropped: u64,
 }
 
 impl Detached {
@@ -200,8 +202,13 @@ impl Detached {
         self.bytes > 0
     }
 
+    pub(crate) fn has_space(&self) -> bool {
+        self.bytes < MAX_DETACHED_BYTES
+    }
+
+    /// Whether a redrive has to wait.
     pub fn is_full(&self) -> bool {
-        self.bytes >= MAX_DETACHED_BYTES || self.redriven.len() >= MAX_REDRIVEN
+        !self.has_space() || self.redriven.len() >= MAX_REDRIVEN
     }
 
     pub fn memory_bytes(&self) -> u64 {
@@ -269,6 +276,14 @@ impl Detached {
                     self.letters.shrink_to_fit();
                 }
             }
+        }
+    }
+
+    /// Adds the dead letter of an expired message, or counts that there is none.
+    pub(crate) fn add_expired(&mut self, letter: Option<Letter>) {
+        match letter.filter(|_| self.has_space()) {
+            Some(letter) => self.push(letter),
+            None => self.dropped += 1,
         }
     }
 

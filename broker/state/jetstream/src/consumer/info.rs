@@ -52,25 +52,30 @@ pub fn describe<Cluster>(
         pause_remaining_ns: if paused { until_ns - now_ns } else { 0 },
         ts: Timestamp(now_ns),
         priority_groups: priority_groups(config, live.pinned),
-        dead_letter: dead_letters(config, state, live.dead_letter_error),
+        dead_letter: dead_letters(config, state, state, live.dead_letter_error),
         scheduling: None,
         delivery_rate: None,
     }
 }
 
-/// `None` if the consumer has no dead-letter stream. `error` is that of the last attempt to copy.
+/// `None` if the consumer has no dead-letter stream. `error` is that of the last attempt to copy. Only the
+/// `replicated` state has the dead letters of expired messages.
 pub fn dead_letters(
     config: &ConsumerConfig,
     state: &State,
+    replicated: &State,
     error: Option<String>,
 ) -> Option<DeadLetterInfo> {
-    let pending = state.uncopied() as u64;
-    let detached_copied = state.detached().map_or(0, |detached| detached.copied);
+    let detached = replicated.detached();
+    let pending =
+        (state.dead_letters_waiting() + detached.map_or(0, |it| it.letters().len())) as u64;
+    let detached_copied = detached.map_or(0, |it| it.copied);
+    let detached_dropped = detached.map_or(0, |it| it.dropped);
     Some(DeadLetterInfo {
         stream: config.dead_letter_stream()?.to_owned(),
         pending,
         copied: state.dead_letters().map_or(0, |dead| dead.copied) + detached_copied,
-        dropped: state.dead_letters().map_or(0, |dead| dead.dropped),
+        dropped: state.dead_letters().map_or(0, |dead| dead.dropped) + detached_dropped,
         error: error.filter(|_| pending > 0),
     })
 }

@@ -8,6 +8,7 @@ use messages::Filters;
 use subject::FilterIndex;
 
 use crate::config::StreamConfig;
+use crate::consumer::detached::Letter;
 use crate::consumer::{ConsumerConfig, Delivery, Fact, Pending, Progress, Scheduling, State};
 use crate::invariant::Violation;
 use crate::registry::Registry;
@@ -119,6 +120,8 @@ pub struct ConsumerSet {
     by_filter: FilterIndex,
     /// The consumers that mirrors and sources read with.
     copying: BTreeSet<u32>,
+    /// The consumers for which expired messages become dead letters.
+    keeping_expired: BTreeSet<u32>,
     /// The number of direct consumers, which the API does not show.
     direct: usize,
     /// Consumer IDs, grouped by the two settings that determine the replica count: `num_replicas` and durability.
@@ -296,6 +299,28 @@ impl ConsumerSet {
         }
     }
 
+    /// Whether expired messages become dead letters for any consumer.
+    pub(super) fn keeps_expired(&self) -> bool {
+        !self.keeping_expired.is_empty()
+    }
+
+    /// The consumers for which an expired message with this subject can become a dead letter, by name.
+    pub(super) fn keeping_expired(&self, subject: &[u8]) -> BTreeMap<&String, &Consumer> {
+        let ids = self.by_filter.matching(subject).flatten();
+        ids.filter(|id| self.keeping_expired.contains(*id))
+            .filter_map(|id| self.all.get(*id))
+            .collect()
+    }
+
+    /// [`State::add_expired`] for the consumer of this name, if there is one.
+    pub(super) fn add_expired(&mut self, name: &str, letter: Option<Letter>) {
+        if let Some((_, consumer)) = self.all.id(name).and_then(|id| self.all.get_mut(id)) {
+            self.sizes.remove(consumer);
+            consumer.state.add_expired(letter);
+            self.sizes.add(consumer);
+        }
+    }
+
     /// Adds a consumer, or replaces the one of this name.
     pub(super) fn insert(&mut self, name: String, consumer: Consumer) {
         self.remove(&name);
@@ -305,6 +330,8 @@ impl ConsumerSet {
             .each()
             .for_each(|filter| self.by_filter.insert(filter, id));
         self.copying.extend(config.is_copying().then_some(id));
+        self.keeping_expired
+            .extend(config.dead_letters_expired().then_some(id));
         self.direct += usize::from(config.direct);
         self.config_bytes += super::config_memory::of_consumer(config);
         self.by_replicas
@@ -323,6 +350,7 @@ impl ConsumerSet {
             .for_each(|filter| self.by_filter.remove(filter, id));
         self.sizes.remove(&consumer);
         self.copying.remove(&id);
+        self.keeping_expired.remove(&id);
         self.direct -= usize::from(consumer.config.direct);
         self.config_bytes -= super::config_memory::of_consumer(&consumer.config);
         self.by_replicas

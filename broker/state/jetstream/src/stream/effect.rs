@@ -1,5 +1,6 @@
 //! The side effects of applying a command, for the caller to carry out.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
@@ -101,6 +102,8 @@ pub(super) struct Changes {
     removed: Option<(u64, u64)>,
     /// Republish effects for messages that the stream generated itself, such as delete markers.
     republished: Vec<Effect>,
+    /// The consumers for which an expired message has become a dead letter.
+    with_dead_letters: BTreeSet<String>,
 }
 
 impl Changes {
@@ -117,7 +120,14 @@ impl Changes {
         self.republished.push(message);
     }
 
+    pub(super) fn dead_letter_added(&mut self, consumer: String) {
+        self.with_dead_letters.insert(consumer);
+    }
+
     pub(super) fn report(self, effects: &mut Vec<Effect>) {
+        for name in self.with_dead_letters {
+            effects.push(Effect::DeadLettersWaiting { name });
+        }
         effects.extend(self.republished);
         if let Some((first, last)) = self.removed {
             effects.push(Effect::Removed(first..=last));

@@ -275,9 +275,10 @@ impl StreamMachine {
         config: &StreamConfig,
         now_ns: i64,
     ) -> Result<Vec<u64>, messages::Error> {
-        let leaves_markers = config.subject_delete_marker_ttl_ns > 0;
+        let reads_messages =
+            config.subject_delete_marker_ttl_ns > 0 || self.consumers.keeps_expired();
         let mut seqs = Vec::new();
-        if leaves_markers {
+        if reads_messages {
             let due = self.ttls.by_deadline.range(..=(now_ns, u64::MAX));
             seqs.extend(due.take(MESSAGES_MAX).map(|(_, seq)| *seq));
         }
@@ -298,7 +299,7 @@ impl StreamMachine {
             let keep_from = self
                 .timeline
                 .seq_stored_since(&*self.store, youngest_ns.saturating_add(1))?;
-            if leaves_markers {
+            if reads_messages {
                 let aged = live_from(self.aged_below).take_while(|seq| *seq < keep_from);
                 seqs.extend(aged.filter(|seq| !self.ttls.outlives_stream(*seq)));
             }
@@ -333,7 +334,10 @@ impl StreamMachine {
             return Ok(());
         }
         let own_ttls = self.ttls.by_seq.range(..keep_from).next().is_some();
-        if own_ttls || self.config.subject_delete_marker_ttl_ns > 0 {
+        if own_ttls
+            || self.config.subject_delete_marker_ttl_ns > 0
+            || self.consumers.keeps_expired()
+        {
             self.expire_below(keep_from, changes)?;
         } else {
             self.store.compact(keep_from)?;
@@ -362,6 +366,7 @@ impl StreamMachine {
 
     /// Removes one message, and leaves a marker if it was the last of its subject.
     fn expire_message(&mut self, seq: u64, changes: &mut Changes) -> Result<(), messages::Error> {
+        self.keep_expired(seq, changes)?;
         let subject = match self.config.subject_delete_marker_ttl_ns {
             0 => None,
             _ => self.subject_to_mark(seq)?,

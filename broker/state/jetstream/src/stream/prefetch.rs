@@ -128,7 +128,7 @@ impl StreamMachine {
 }
 
 /// A copy that does not keep a whole read buffer alive.
-fn detached(message: &StoredMessage) -> StoredMessage {
+pub(super) fn detached(message: &StoredMessage) -> StoredMessage {
     let mut bytes =
         Bytes::from([&message.subject[..], &message.headers, &message.payload].concat());
     StoredMessage {

@@ -6,6 +6,7 @@ mod counters;
 mod dead_letters;
 mod deadlines;
 mod determinism;
+mod expired_letters;
 mod expiry_steps;
 mod fast;
 mod forecast;

@@ -54,7 +54,9 @@ pub(super) fn describe(
         }
         let names = (machine.config().name.as_str(), name);
         let created = Timestamp(consumer.created_ns);
+        let error = live.dead_letter_error.clone();
         let mut info = info::describe(names, created, &consumer.config, state, live, now_ns);
+        info.dead_letter = info::dead_letters(&consumer.config, state, &consumer.state, error);
         info.scheduling = delivery.and_then(|it| it.scheduling_info(stream_ns, machine.store()));
         info.delivery_rate = delivery.and_then(|it| it.delivery_rate_info(stream_ns));
         // nats-server counts skipped messages as delivered only for replicated consumers. Consumers with lanes are

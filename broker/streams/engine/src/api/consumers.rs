@@ -68,6 +68,7 @@ impl ConsumerRequests {
         if readers::is_local(&self.env, &self.meta, &local.replica, job, &body.config) {
             body.config.set_local_reader();
         }
+        dead_letters::check_level(&self.env, &body.config)?;
         let lock = ConsumerLock::acquire(local, &body.config.name)
             .await
             .ok_or(Outcome::Leaderless)?;

@@ -5,13 +5,26 @@ use std::time::Duration;
 use jetstream::ApiError;
 use jetstream::config::Retention;
 use jetstream::consumer::ConsumerConfig;
+use jetstream::dead_letter::{EXPIRED_KEY, refusal};
+use replicas::env::Env;
 use replicas::leader::LocalStream;
+use replicas::level::Feature;
 use replicas::replica::Replica;
 use tokio::time::{Instant, sleep};
 
 /// How long a request waits for pending dead letters to be copied.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Refuses a setting with which older replicas would apply expiry differently.
+pub(super) fn check_level(env: &Env, config: &ConsumerConfig) -> Result<(), ApiError> {
+    if config.metadata.contains_key(EXPIRED_KEY) && !env.level.has(Feature::DetachedMessages) {
+        return Err(refusal(
+            "dead letters for expired messages need feature level 6; upgrade all brokers, and remove any max_feature_level",
+        ));
+    }
+    Ok(())
+}
 
 /// Refuses filters that would release pending dead letters.
 pub(super) async fn check_config(

@@ -153,11 +153,14 @@ impl Engine {
                     numbers.scheduling = (local.replica)
                         .read(|machine| delivery.scheduling_info(now_ns, machine.store()));
                     numbers.delivery_rate = delivery.delivery_rate_info(now_ns);
-                    numbers.dead_letter = jetstream::consumer::info::dead_letters(
-                        delivery.config(),
-                        delivery.state(),
-                        info.dead_letter_error,
-                    );
+                    numbers.dead_letter = local.replica.read(|machine| {
+                        jetstream::consumer::info::dead_letters(
+                            delivery.config(),
+                            delivery.state(),
+                            &machine.consumers().get(&numbers.name)?.state,
+                            info.dead_letter_error,
+                        )
+                    });
                 }
             }
         });

@@ -57,7 +57,10 @@ async fn apply(env: &Env, replica: &Replica, commands: Vec<Bytes>) -> Reply {
         if matches!(&action, Action::Restore(part) if part.has_detached())
             && !env.level.has(Feature::DetachedMessages)
         {
-            return Reply::Refused("redriven messages need feature level 6 in the target".into());
+            return Reply::Refused(
+                "redriven messages and dead letters on expiry need feature level 6 in the target"
+                    .into(),
+            );
         }
         replica.pace_copying().await;
         if let Err(reason) = replica.check_copying() {

@@ -241,7 +241,11 @@ impl Consumers {
         }) else {
             return;
         };
-        if (self.delivery(name)).is_some_and(|delivery| delivery.state().uncopied() > 0) {
+        let has_uncopied = replica.read(|machine| {
+            let replicated = machine.consumers().get(name);
+            replicated.is_some_and(|it| it.state.uncopied() > 0)
+        });
+        if has_uncopied {
             self.copy_dead_letters(name.to_owned());
         }
         self.watch_push_interest(replica, id);

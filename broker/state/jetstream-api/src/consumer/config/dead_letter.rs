@@ -3,7 +3,10 @@
 use super::{AckPolicy, ConsumerConfig};
 use crate::config::StreamConfig;
 use crate::error::ApiError;
-pub use crate::keys::{DEAD_LETTER_STREAM as TARGET_KEY, DEAD_LETTERS_FROM as ORIGINS_KEY};
+pub use crate::keys::{
+    DEAD_LETTER_EXPIRED as EXPIRED_KEY, DEAD_LETTER_STREAM as TARGET_KEY,
+    DEAD_LETTERS_FROM as ORIGINS_KEY,
+};
 
 pub const ANY_STREAM: &str = "*";
 
@@ -21,7 +24,22 @@ impl ConsumerConfig {
         (self.ack_policy == AckPolicy::Explicit).then_some(target)
     }
 
+    /// Whether a message that expires unfinished becomes a dead letter. The key has no effect without a dead-letter stream.
+    pub fn dead_letters_expired(&self) -> bool {
+        let is_set = self
+            .metadata
+            .get(EXPIRED_KEY)
+            .is_some_and(|it| it == "true");
+        is_set && self.dead_letter_stream().is_some()
+    }
+
     pub fn check_dead_letter_stream(&self, origin: &str) -> Result<(), ApiError> {
+        let expired = self.metadata.get(EXPIRED_KEY);
+        if expired.is_some_and(|value| value != "true" && value != "false") {
+            return Err(refusal(format!(
+                "metadata {EXPIRED_KEY} must be true or false"
+            )));
+        }
         let Some(target) = self.metadata.get(TARGET_KEY) else {
             return Ok(());
         };

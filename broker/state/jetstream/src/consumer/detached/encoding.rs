@@ -17,6 +17,7 @@ const COPIED: u8 = 6;
 
 const MAX_DELIVER: u8 = 1;
 const TERMINATED: u8 = 2;
+const EXPIRED: u8 = 3;
 
 impl Change {
     pub(crate) fn write(&self, out: &mut Writer) {
@@ -101,7 +102,7 @@ impl Detached {
         for id in &self.remembered {
             write_id(out, id);
         }
-        for value in [self.last_number, self.moves, self.copied] {
+        for value in [self.last_number, self.moves, self.copied, self.dropped] {
             out.u64(value);
         }
     }
@@ -118,6 +119,7 @@ impl Detached {
         all.last_number = all.last_number.max(sequence(input)?);
         all.moves = sequence(input)?;
         all.copied = sequence(input)?;
+        all.dropped = sequence(input)?;
         Ok(all)
     }
 }
@@ -182,6 +184,7 @@ fn read_deliveries(input: &mut Reader) -> Result<u32, Damaged> {
 fn write_reason(out: &mut Writer, reason: &Reason) {
     match reason {
         Reason::MaxDeliver => out.u8(MAX_DELIVER),
+        Reason::Expired => out.u8(EXPIRED),
         Reason::Terminated(detail) => {
             out.u8(TERMINATED);
             out.str(detail);
@@ -192,6 +195,7 @@ fn write_reason(out: &mut Writer, reason: &Reason) {
 fn read_reason(input: &mut Reader) -> Result<Reason, Damaged> {
     match input.u8("dead letter reason")? {
         MAX_DELIVER => Ok(Reason::MaxDeliver),
+        EXPIRED => Ok(Reason::Expired),
         TERMINATED => {
             let detail = input.string(MAX_DETAIL_BYTES, "termination reason")?;
             Ok(Reason::Terminated(detail.into()))

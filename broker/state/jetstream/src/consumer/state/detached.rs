@@ -1,7 +1,7 @@
 //! Connects a consumer's [detached](crate::consumer::detached) messages with the rest of its state.
 
 use super::State;
-use crate::consumer::detached::{Change, Detached};
+use crate::consumer::detached::{Change, Detached, Letter};
 use crate::consumer::progress::{Fact, Progress};
 
 impl State {
@@ -35,6 +35,11 @@ impl State {
             }
         }
         self.detached.get_or_insert_default().apply(change);
+    }
+
+    /// See [`Detached::add_expired`]. Only the replicated state gets these dead letters, not a leader's working copy.
+    pub(crate) fn add_expired(&mut self, letter: Option<Letter>) {
+        self.detached.get_or_insert_default().add_expired(letter);
     }
 
     /// Removes the detached messages, and returns the facts that restore them.

@@ -476,7 +476,7 @@ async fn propose(
 ) -> Result<BoxFuture<'static, Result<(), Failure>>, Failure> {
     if part.has_detached() && !env.level.has(Feature::DetachedMessages) {
         return Err(Failure::Refused(ApiError::stream_general_error(
-            "a consumer in the backup has redriven messages or uncopied dead letters, which need feature level 6",
+            "a consumer in the backup has redriven messages or dead letters on expiry, which need feature level 6",
         )));
     }
     let deadline = tokio::time::Instant::now() + MEMORY_WAIT_MAX;

@@ -6,6 +6,7 @@
 use std::sync::atomic::Ordering;
 
 use jetstream::command::Action;
+use jetstream::consumer::State;
 
 use super::{Consumer, Consumers};
 use crate::replica::Replica;
@@ -78,7 +79,12 @@ impl Consumers {
             return Some(expiry_ns);
         }
         let state = consumer.delivery.state();
-        if state.uncopied() > 0 || state.detached().is_some_and(|it| it.has_messages()) {
+        let has_detached = |state: &State| state.detached().is_some_and(|it| it.has_messages());
+        let has_expired = replica.read(|machine| {
+            let replicated = machine.consumers().get(name);
+            replicated.is_some_and(|it| has_detached(&it.state))
+        });
+        if state.uncopied() > 0 || has_detached(state) || has_expired {
             return Some(now_ns + DELETE_RETRY_NS);
         }
         consumer.is_expiring = true;

@@ -30,7 +30,7 @@ fn settings() -> impl Iterator<Item = &'static str> {
         .into_iter()
         .chain(keys::RETRY)
         .chain(keys::DELIVERY_RATES)
-        .chain([TARGET_KEY])
+        .chain([TARGET_KEY, keys::DEAD_LETTER_EXPIRED])
 }
 
 /// Refuses an unknown `weir.dev/` key or a misspelled Weir setting, because it would silently have no effect.
