@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::codes::{CONSUMER_NOT_FOUND, NO_MESSAGE_FOUND, STREAM_NOT_FOUND};
 use crate::{ConsumerInfo, Login, Pager, RequestError, StoredMessage, StreamInfo};
-use crate::{encode, parse, request, retry, unless};
+use crate::{encode, parse, request, retry, settings, unless};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Messages that may wait in one subscription: more than a batch of a reader, or the window of a snapshot.
@@ -91,8 +91,15 @@ impl Endpoint {
         unless(STREAM_NOT_FOUND, self.stream(name).await)
     }
 
+    /// Replaces the whole configuration, so it also removes the [`settings`] that `config` lacks.
     pub async fn update_stream(&self, name: &str, config: &Value) -> Result<()> {
-        self.act(&format!("STREAM.UPDATE.{name}"), config).await
+        let call = format!("STREAM.UPDATE.{name}");
+        let updated: Value = self.call(&call, config).await?;
+        let kept = settings::omitted(&config["metadata"], &updated["config"]["metadata"]);
+        if kept.is_empty() {
+            return Ok(());
+        }
+        self.act(&call, &settings::removing(config, &kept)).await
     }
 
     pub async fn delete_stream(&self, name: &str) -> Result<()> {

@@ -19,6 +19,7 @@ mod info;
 mod login;
 pub mod payload;
 pub mod progress;
+pub mod settings;
 pub mod snapshot;
 
 pub use api::{
