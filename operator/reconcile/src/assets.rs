@@ -4,6 +4,7 @@ mod info;
 
 use api::{FieldDiff, Kind, Reason, ResourceId};
 use k8s_openapi::jiff::Timestamp;
+use serde::Serialize;
 use serde_json::{Map, Value, json};
 
 use self::info::{observed, status};
@@ -427,7 +428,7 @@ impl Session<'_> {
         _: Permit,
     ) -> Result<Info, RequestError> {
         let config = desired.config.marked(over, self.mark, desired.fields);
-        let info = self.write(&desired.address, "UPDATE", &config).await?;
+        let info = self.replace(desired, over, &config).await?;
         if let Address::Consumer { stream, name } = &desired.address
             && diff.iter().any(|found| found.field == PAUSE_UNTIL)
         {
@@ -442,11 +443,34 @@ impl Session<'_> {
         Ok(info)
     }
 
+    /// Sends an update, and removes the settings that the server keeps although it omits them. See [`client::settings`].
+    async fn replace(
+        &self,
+        desired: &ValidatedAsset,
+        over: Option<&Config>,
+        config: &Map<String, Value>,
+    ) -> Result<Info, RequestError> {
+        let first = self.write(&desired.address, "UPDATE", config).await;
+        let stored = match &first {
+            Ok(info) => Some(observed(info).config),
+            // A setting that is to be removed may contradict the new configuration.
+            Err(error @ RequestError::Refused { .. }) if !error.is_transient() => over.cloned(),
+            Err(_) => None,
+        };
+        let surplus = desired.config.surplus_settings(&stored.unwrap_or_default());
+        if surplus.is_empty() {
+            return first;
+        }
+        let removal = client::settings::removing(&json!(config), &surplus);
+        let second = self.write(&desired.address, "UPDATE", &removal).await;
+        second.map_err(|error| first.err().unwrap_or(error))
+    }
+
     async fn write(
         &self,
         address: &Address,
         verb: &str,
-        config: &Map<String, Value>,
+        config: &(impl Serialize + Sync),
     ) -> Result<Info, RequestError> {
         let (request, body) = match address {
             Address::Stream(name) => (format!("STREAM.{verb}.{name}"), json!(config)),

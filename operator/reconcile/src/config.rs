@@ -95,6 +95,18 @@ impl Config {
         self.0.get("metadata")?.get(key)?.as_str()
     }
 
+    fn metadata(&self) -> &Value {
+        self.get("metadata").unwrap_or(&Value::Null)
+    }
+
+    /// The settings that a resource could specify, and that the server has although this configuration lacks them.
+    pub(crate) fn surplus_settings(&self, observed: &Config) -> Vec<String> {
+        let managed = comparable_labels(observed.metadata());
+        let mut keys = client::settings::omitted(self.metadata(), observed.metadata());
+        keys.retain(|key| managed.get(key.as_str()).is_some());
+        keys
+    }
+
     /// A hash of the desired configuration, used to distinguish a changed spec from drift on the server.
     pub(crate) fn hash(&self, fields: &'static [Field]) -> String {
         let normal: BTreeMap<_, _> = fields

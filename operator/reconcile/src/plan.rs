@@ -165,7 +165,7 @@ fn others(desired: &ValidatedAsset, owner: &Mark, own: &Mark) -> String {
     let remedy = match owner.installation() == own.installation() {
         true => "if this is a rename, delete that resource and this one takes over with all data; otherwise choose another name".to_owned(),
         false => format!(
-            "choose another name, or delete the other resource with deletionPolicy: Retain and remove {OWNER} from the metadata on the server"
+            "choose another name, or delete the other resource with deletionPolicy: Retain and remove {OWNER} from the metadata on the server, by setting it to an empty value on Weir"
         ),
     };
     format!("already owned by {owner}, not by {}; {remedy}", desired.id)

@@ -9,6 +9,7 @@ mod replicas;
 mod reservation;
 mod revocation;
 mod scheduling;
+mod settings;
 mod tenancy;
 mod tokens;
 mod vanished;

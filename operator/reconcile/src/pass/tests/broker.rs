@@ -19,6 +19,8 @@ pub(super) struct FakeBroker {
     pub(super) drops_updates: AtomicBool,
     /// Whether JetStream requests fail, while those about accounts succeed.
     pub(super) lacks_leader: AtomicBool,
+    /// Whether an update replaces all metadata, as on nats-server and Weir 0.4.0.
+    pub(super) replaces_metadata: AtomicBool,
     /// How many messages every listed stream has.
     pub(super) messages: AtomicUsize,
     pushes: AtomicUsize,
@@ -42,6 +44,7 @@ impl FakeBroker {
             is_reachable: AtomicBool::new(true),
             drops_updates: AtomicBool::new(false),
             lacks_leader: AtomicBool::new(false),
+            replaces_metadata: AtomicBool::new(false),
             messages: AtomicUsize::new(0),
             losses: AtomicUsize::new(0),
             pushes: AtomicUsize::new(0),
@@ -86,6 +89,10 @@ impl FakeBroker {
     pub(super) fn meddle(&self, name: &str, field: &str, value: Value) {
         let mut configs = self.configs.lock();
         configs.get_mut(name).expect("it exists")[field] = value;
+    }
+
+    pub(super) fn config(&self, name: &str) -> Value {
+        self.configs.lock()[name].clone()
     }
 
     /// Sets `scheduling` in the info of consumers.
@@ -216,6 +223,23 @@ impl FakeBroker {
         json!({"data": {"code": 200}})
     }
 
+    /// Applies the rules of an update: the pause stays, and so do the settings that are omitted.
+    fn keep_stored(&self, config: &mut Value, stored: &Value) {
+        let fields = config.as_object_mut().expect("an object");
+        fields.remove("pause_until");
+        if let Some(until) = stored.get("pause_until") {
+            fields.insert("pause_until".to_owned(), until.clone());
+        }
+        if self.replaces_metadata.load(Ordering::Relaxed) {
+            return;
+        }
+        for key in client::settings::omitted(&config["metadata"], &stored["metadata"]) {
+            config["metadata"][&key] = stored["metadata"][&key].clone();
+        }
+        let metadata = config["metadata"].as_object_mut().expect("an object");
+        metadata.retain(|key, value| !client::settings::is_setting(key) || *value != "");
+    }
+
     fn jetstream(&self, kind: &str, verb: &str, name: &str, body: &Value) -> Value {
         let mut configs = self.configs.lock();
         let missing = if kind == "STREAM" { 10059 } else { 10014 };
@@ -225,6 +249,10 @@ impl FakeBroker {
                 configs.remove(name);
                 return json!({"success": true});
             }
+            "PAUSE" => {
+                let config = configs.get_mut(name).expect("it exists");
+                config["pause_until"] = body["pause_until"].clone();
+            }
             _ => {
                 let config = if kind == "STREAM" {
                     body
@@ -233,6 +261,9 @@ impl FakeBroker {
                 };
                 let mut config = config.clone();
                 config["metadata"]["_nats.ver"] = "2.15.2".into();
+                if let Some(stored) = configs.get(name) {
+                    self.keep_stored(&mut config, stored);
+                }
                 configs.insert(name.to_owned(), config);
             }
         }
