@@ -49,6 +49,10 @@ pub struct SyncStatus {
     /// it is not recreated without approval.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_seen: Option<SeenStream>,
+    /// Creation time of the stream or consumer that this resource owns. If a client removes the ownership mark from
+    /// that one, it is adopted again, whatever the `adoptionPolicy`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub owned_asset_created: Option<String>,
 }
 
 /// A stream that existed on the server.

@@ -2,7 +2,7 @@
 
 mod info;
 
-use api::{FieldDiff, Kind, Reason, ResourceId};
+use api::{AdoptionPolicy, FieldDiff, Kind, Reason, ResourceId};
 use k8s_openapi::jiff::Timestamp;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
@@ -34,6 +34,8 @@ pub(crate) struct Session<'a> {
     pub(crate) owner: &'a OwnerId,
     pub(crate) lookup: &'a dyn Lookup,
     pub(crate) history: &'a History,
+    /// The creation time of the asset that last had this resource's mark.
+    pub(crate) owned_asset_created: Option<&'a str>,
     pub(crate) replicas: Replicas,
     /// The stream that a Consumer's status names.
     pub(crate) former_stream: Option<&'a str>,
@@ -203,6 +205,12 @@ async fn observe(
     {
         found.config.forget_mark();
     }
+    // On nats-server and Weir 0.4.0, an application's update removes the mark.
+    if let Some(info) = &info
+        && session.owned_asset_created == Some(info.created().as_str())
+    {
+        desired.policies.adoption = AdoptionPolicy::Always;
+    }
     let now_ns = observer.now.as_nanosecond();
     let plan = plan(desired, found.as_ref(), session.mark, now_ns);
     Ok(Seen::Asset(info, plan))
@@ -275,6 +283,11 @@ fn settled(
         && let Some(Info::Stream(info)) = &info
     {
         status.sync_mut().last_seen = session.history.record(&info.created);
+    }
+    if let Some(info) = &info
+        && observed(info).config.mark().as_ref() == Some(session.mark)
+    {
+        status.sync_mut().owned_asset_created = Some(info.created());
     }
     Reconciled {
         verdict,

@@ -93,6 +93,7 @@ fn outcome(
     status.keep_known(resource);
     status.name_asset(resource);
     let seen = status.sync_mut().last_seen.take();
+    let owned = status.sync_mut().owned_asset_created.take();
     *status.sync_mut() = sync_status(
         &evaluation.verdict,
         evaluation.diff,
@@ -102,6 +103,9 @@ fn outcome(
     );
     if seen.is_some() {
         status.sync_mut().last_seen = seen;
+    }
+    if owned.is_some() {
+        status.sync_mut().owned_asset_created = owned;
     }
     let generation = resource.metadata().generation;
     let mqtt = evaluation
@@ -320,6 +324,7 @@ impl Evaluator<'_> {
             owner: self.owner,
             lookup: self.lookup,
             history: &history,
+            owned_asset_created: before.and_then(|it| it.owned_asset_created.as_deref()),
             replicas: Replicas::of(self.lookup, resource, &desired),
             former_stream: match resource {
                 Resource::Consumer(it) => it.status.as_ref().and_then(|it| it.stream.as_deref()),

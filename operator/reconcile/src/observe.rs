@@ -35,6 +35,14 @@ pub(crate) enum Info {
 }
 
 impl Info {
+    /// The creation time, which distinguishes the asset from others of the same name.
+    pub(crate) fn created(&self) -> String {
+        match self {
+            Info::Stream(info) => info.created.clone(),
+            Info::Consumer(info) => info.created.to_string(),
+        }
+    }
+
     pub(crate) fn decode(address: &Address, info: Value) -> Result<Info, RequestError> {
         match address {
             Address::Stream(_) => client::decode("STREAM.INFO", info).map(Info::Stream),

@@ -234,6 +234,7 @@ pub(crate) fn sync_status(
             before.and_then(|before| before.last_sync_time.clone())
         },
         last_seen: before.and_then(|before| before.last_seen.clone()),
+        owned_asset_created: before.and_then(|before| before.owned_asset_created.clone()),
     }
 }
 

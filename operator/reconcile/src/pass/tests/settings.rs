@@ -56,3 +56,29 @@ fn an_update_keeps_the_marks_of_other_tools() {
         "done"
     );
 }
+
+#[test]
+fn an_update_that_removes_the_mark_does_not_disown_the_resource() {
+    let world = World::new();
+    let set = resources("staleReads: true", "deadLetter: {stream: A}");
+    world.pass(&set);
+    for name in ["s", "s.c"] {
+        let declared = world.broker.config(name);
+        world.broker.meddle(name, "metadata", json!({}));
+        assert!(world.pass(&set).is_synced(), "{name}");
+        assert_eq!(world.broker.config(name), declared);
+    }
+}
+
+#[test]
+fn another_consumer_of_the_same_name_is_not_taken_over() {
+    let world = World::new();
+    let set = resources("storage: Memory", "deadLetter: {stream: A}");
+    world.pass(&set);
+    let consumer = world.broker.config("s.c");
+    let stream = world.broker.lose("s");
+    world.broker.restore("s", stream);
+    world.broker.restore("s.c", consumer);
+    world.broker.meddle("s.c", "metadata", json!({}));
+    assert_eq!(reason(only(&world.pass(&set), Kind::Consumer)), "Conflict");
+}
