@@ -236,7 +236,8 @@ pub struct ConsumerSpec {
     /// Priority groups, which control how messages are distributed among pull clients.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub priority: Option<Priority>,
-    /// Pause delivery until this time.
+    /// Pause delivery until this time. Removing it resumes delivery. A longer pause that was requested on the server is
+    /// left alone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pause_until: Option<Time>,
     /// Custom metadata stored on the server. Keys starting with `_nats` or `weir.dev/` are reserved.
@@ -538,6 +539,9 @@ pub struct ConsumerStatus {
     /// Whether the consumer is paused.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub paused: Option<bool>,
+    /// End of a pause that was requested on the server, not by `spec.pauseUntil`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub manually_paused_until: Option<String>,
     /// Dead letters, if `spec.deadLetter` is set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dead_letter: Option<DeadLetterStatus>,

@@ -151,7 +151,7 @@ reasons! {
             => "Set `hibernated: false`.";
         ManagementPolicy: "The server differs from the spec, and the policy only reports that."
             => "See `kubectl weir diff`.";
-        Paused: "The Cluster is not reconciled, or the Bridge is stopped."
+        Paused: "The Cluster is not reconciled, the Bridge is stopped, or the consumer was paused on the server."
             => "Set `paused: false`.";
         Suspended: "The schedule starts no backups."
             => "Set `suspend: false`.";

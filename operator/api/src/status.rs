@@ -24,6 +24,8 @@ pub const MQTT_AVAILABLE: &str = "MqttAvailable";
 pub const DEAD_LETTER_READY: &str = "DeadLetterReady";
 /// A Consumer has blocked keys, or the broker holds its delivery back. Absent unless its `scheduling` is active.
 pub const DELIVERY_BLOCKED: &str = "DeliveryBlocked";
+/// A Consumer was paused on the server, not by its spec. Absent otherwise.
+pub const MANUALLY_PAUSED: &str = "ManuallyPaused";
 /// A Stream's mirror, or each of its sources, reports no error. Absent unless it has any.
 pub const REPLICATING: &str = "Replicating";
 

@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use self::info::{observed, status};
 use crate::broker::{RequestError, call};
-use crate::config::{Config, compare};
+use crate::config::{Config, compare, pause};
 use crate::heir::{Claim, Deletion, RENAME_GRACE};
 use crate::objection::check_deletion;
 use crate::observe::{Freshness, Info, Observer};
@@ -278,6 +278,11 @@ fn settled(
         Some(Info::Consumer(info)) => scheduling::require_active(&desired.config, info, verdict),
         _ => verdict,
     };
+    if let (Status::Consumer(consumer), Some(info)) = (&mut status, &info) {
+        let until = pause::manual(&desired.config, &observed(info).config);
+        let until = until.filter(|until| *until > session.observer.now);
+        consumer.manually_paused_until = until.map(|until| until.to_string());
+    }
     // A stream with another owner is not recorded, so its disappearance is not reported as this resource's loss.
     if !matches!(verdict, Verdict::Conflict(_) | Verdict::Contested(_))
         && let Some(Info::Stream(info)) = &info

@@ -4,6 +4,7 @@
 //! A field that is in no table keeps the value that it has on the server.
 
 mod consumer;
+pub(crate) mod pause;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -135,6 +136,9 @@ impl Config {
         };
         labels.insert(OWNER.to_owned(), mark.to_string().into());
         labels.insert(APPLIED.to_owned(), self.hash(fields).into());
+        if let Some(until) = pause::to_record(self, over) {
+            labels.insert(pause::APPLIED_PAUSE.to_owned(), until.to_string().into());
+        }
         all.insert("metadata".to_owned(), labels.into());
         all.retain(|_, value| !value.is_null());
         all.into_iter().collect()
@@ -147,7 +151,11 @@ pub(crate) fn compare(
     observed: &Config,
     fields: &'static [Field],
 ) -> Vec<Difference> {
+    let is_paused_manually = pause::manual(desired, observed).is_some();
     let differs = |field: &'static Field| {
+        if field.api == pause::FIELD && is_paused_manually {
+            return None;
+        }
         let desired = normal(field, desired.0.get(field.api));
         let observed = normal(field, observed.0.get(field.api));
         let matters = field.change != Change::AtCreation && desired != observed;

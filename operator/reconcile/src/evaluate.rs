@@ -15,8 +15,8 @@ use crate::replicas::Replicas;
 use crate::report::{Outcome, Status};
 use crate::set::Lookup;
 use crate::status::{
-    MqttUnavailable, Verdict, dead_letter_condition, mqtt_condition, replication, scheduling,
-    sync_status,
+    MqttUnavailable, Verdict, dead_letter_condition, mqtt_condition, pause, replication,
+    scheduling, sync_status,
 };
 use crate::validate::{Validated, ValidatedAccount, ValidatedAsset, validate};
 
@@ -121,6 +121,7 @@ fn outcome(
     }
     if let Status::Consumer(consumer) = &mut status {
         scheduling::report(consumer, before, environment.now());
+        pause::report(consumer, before, environment.now());
     }
     replication::report(&mut status, before, environment.now());
     let outcome = Outcome {

@@ -172,12 +172,14 @@ pub fn dead_letter_notes(report: &Report) -> Vec<String> {
     notes.collect()
 }
 
-/// Blocked keys of ready Consumers, and why their delivery is held back.
+/// Blocked keys and manual pauses of ready Consumers, and why their delivery is held back.
 pub fn scheduling_notes(report: &Report) -> Vec<String> {
     let notes = report.outcomes.iter().filter_map(|outcome| {
         let mut conditions = outcome.sync().conditions.iter();
-        let found =
-            conditions.find(|found| found.type_ == DELIVERY_BLOCKED && found.status == "True")?;
+        let found = conditions.rfind(|found| {
+            [DELIVERY_BLOCKED, api::status::MANUALLY_PAUSED].contains(&found.type_.as_str())
+                && found.status == "True"
+        })?;
         let note = format!("{}: {}", outcome.id, found.message);
         outcome.error.is_none().then_some(note)
     });

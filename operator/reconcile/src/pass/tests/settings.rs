@@ -82,3 +82,55 @@ fn another_consumer_of_the_same_name_is_not_taken_over() {
     world.broker.meddle("s.c", "metadata", json!({}));
     assert_eq!(reason(only(&world.pass(&set), Kind::Consumer)), "Conflict");
 }
+
+const EARLY: &str = "2040-01-01T00:00:00Z";
+const LATE: &str = "2041-01-01T00:00:00Z";
+
+fn paused(until: Option<&str>, others: &str) -> ResourceSet {
+    let field = until.map(|until| format!("pauseUntil: '{until}', "));
+    resources("", &(field.unwrap_or_default() + others))
+}
+
+#[test]
+fn a_manual_pause_is_reported_and_outlasts_updates() {
+    for specified in [None, Some(EARLY)] {
+        let world = World::new();
+        world.pass(&paused(specified, ""));
+        world.broker.meddle("s.c", "pause_until", json!(LATE));
+        for others in ["", "description: changed"] {
+            let report = world.pass(&paused(specified, others));
+            assert!(report.is_synced(), "{report:?}");
+            let status = only(&report, Kind::Consumer).sync();
+            assert!(status.is_true(api::status::MANUALLY_PAUSED));
+            assert_eq!(world.broker.config("s.c")["pause_until"], LATE);
+        }
+    }
+}
+
+#[test]
+fn the_spec_shortens_and_ends_its_own_pause() {
+    let world = World::new();
+    let steps = [
+        (Some(LATE), ""),
+        (Some(EARLY), ""),
+        (None, "description: changed"),
+    ];
+    for (until, others) in steps {
+        let report = world.pass(&paused(until, others));
+        let status = only(&report, Kind::Consumer).sync();
+        assert!(!status.is_true(api::status::MANUALLY_PAUSED));
+        assert_eq!(world.broker.config("s.c")["pause_until"], json!(until));
+    }
+}
+
+#[test]
+fn a_pause_that_an_earlier_release_applied_ends_with_its_field() {
+    let world = World::new();
+    world.pass(&paused(Some(LATE), ""));
+    let mut metadata = world.broker.config("s.c")["metadata"].clone();
+    let labels = metadata.as_object_mut().expect("an object");
+    assert!(labels.remove("weir.dev/applied-pause").is_some());
+    world.broker.meddle("s.c", "metadata", metadata);
+    world.pass(&paused(None, ""));
+    assert!(world.broker.config("s.c")["pause_until"].is_null());
+}
