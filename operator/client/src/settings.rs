@@ -3,7 +3,7 @@
 //! A broker keeps a setting that an update omits, and removes one whose value is empty. nats-server and Weir 0.4.0 remove what is
 //! omitted, and store or refuse an empty value. So an update omits a setting first, and sends the empty value only if it stayed.
 
-use jetstream_api::keys::WEIR_PREFIX;
+use jetstream_api::keys::{POLICY_KEYS, POLICY_RECORD, WEIR_PREFIX};
 use serde_json::Value;
 
 const ARCHIVE_PREFIX: &str = "weir.archive.";
@@ -13,10 +13,31 @@ pub fn is_setting(key: &str) -> bool {
     key.starts_with(WEIR_PREFIX) || key.starts_with(ARCHIVE_PREFIX)
 }
 
-/// The settings that the `stored` metadata has and the `requested` one omits.
+/// The keys of the metadata whose values come from a policy.
+pub fn from_policy(metadata: &Value) -> impl Iterator<Item = &str> {
+    let list = metadata[POLICY_KEYS].as_str().unwrap_or_default();
+    list.split(',').filter(|key| !key.is_empty())
+}
+
+/// Whether a policy put this key into the metadata.
+fn is_from_policy(metadata: &Value, key: &str) -> bool {
+    POLICY_RECORD.contains(&key) || from_policy(metadata).any(|it| it == key)
+}
+
+/// The configuration without what a policy contributes.
+pub fn without_policy(config: &Value) -> Value {
+    let mut own = config.clone();
+    if let Some(metadata) = own.get_mut("metadata").and_then(Value::as_object_mut) {
+        metadata.retain(|key, _| !is_from_policy(&config["metadata"], key));
+    }
+    own
+}
+
+/// The settings that the `stored` metadata has and the `requested` one omits. A policy's cannot be removed, and do not count.
 pub fn omitted(requested: &Value, stored: &Value) -> Vec<String> {
     let keys = stored.as_object().into_iter().flat_map(|all| all.keys());
     keys.filter(|key| is_setting(key) && requested.get(key.as_str()).is_none())
+        .filter(|key| !is_from_policy(stored, key))
         .cloned()
         .collect()
 }

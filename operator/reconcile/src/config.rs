@@ -108,6 +108,16 @@ impl Config {
         keys
     }
 
+    /// This configuration as the server would show it, with the values of the policy that applies to `observed`.
+    fn under_policy_of(&self, observed: &Config) -> Config {
+        let mut effective = self.clone();
+        for key in client::settings::from_policy(observed.metadata()) {
+            let metadata = effective.0.entry("metadata".to_owned()).or_default();
+            metadata[key] = observed.metadata()[key].clone();
+        }
+        effective
+    }
+
     /// A hash of the desired configuration, used to distinguish a changed spec from drift on the server.
     pub(crate) fn hash(&self, fields: &'static [Field]) -> String {
         let normal: BTreeMap<_, _> = fields
@@ -145,13 +155,14 @@ impl Config {
     }
 }
 
-/// The fields in which the observed configuration differs from the desired one.
+/// The fields in which the observed configuration differs from the desired one. Settings that come from a policy do not.
 pub(crate) fn compare(
     desired: &Config,
     observed: &Config,
     fields: &'static [Field],
 ) -> Vec<Difference> {
     let is_paused_manually = pause::manual(desired, observed).is_some();
+    let desired = &desired.under_policy_of(observed);
     let differs = |field: &'static Field| {
         if field.api == pause::FIELD && is_paused_manually {
             return None;

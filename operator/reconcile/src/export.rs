@@ -10,6 +10,7 @@ mod tests;
 
 use api::cluster::MQTT_STREAM_PREFIX;
 use api::{AccountRef, Connection, Kind};
+use client::settings::without_policy;
 use client::{ConsumerInfo, Document, StreamInfo};
 use jetstream_api::config::StreamConfig;
 use serde_json::{Map, Value, json};
@@ -104,7 +105,8 @@ enum Of<'a> {
 }
 
 fn export_stream(export: &Export, config: &Document<StreamConfig>, names: &mut Names) -> Exported {
-    let (name, config) = (config.name.as_str(), config.json());
+    let name = config.name.as_str();
+    let config = &without_policy(config.json());
     for (kind, prefix) in [(Kind::KVBucket, "KV_"), (Kind::ObjectStore, "OBJ_")] {
         let Some(bucket) = name.strip_prefix(prefix) else {
             continue;
@@ -131,7 +133,8 @@ fn export_consumer(
     info: &ConsumerInfo,
     names: &mut Names,
 ) -> Exported {
-    let (name, config) = (info.config.consumer_name(), info.config.json());
+    let name = info.config.consumer_name();
+    let config = &without_policy(info.config.json());
     let mut spec = spec::consumer(config);
     match of {
         Of::Resource(stream) => spec.insert("streamRef".to_owned(), json!({ "name": stream })),

@@ -134,3 +134,20 @@ fn a_pause_that_an_earlier_release_applied_ends_with_its_field() {
     world.pass(&paused(None, ""));
     assert!(world.broker.config("s.c")["pause_until"].is_null());
 }
+
+#[test]
+fn settings_from_a_policy_are_not_drift() {
+    for own in ["", "deadLetter: {stream: OWN}"] {
+        let world = World::new();
+        let set = resources("", own);
+        world.pass(&set);
+        let mut metadata = world.broker.config("s.c")["metadata"].clone();
+        metadata["weir.dev/dead-letter-stream"] = json!("FAILED");
+        metadata["weir.dev/policy"] = json!("jobs");
+        metadata["weir.dev/policy-keys"] = json!("weir.dev/dead-letter-stream");
+        world.broker.meddle("s.c", "metadata", metadata);
+        let report = world.pass(&set);
+        assert!(report.is_synced(), "{report:?}");
+        assert_eq!(actions(&report), []);
+    }
+}
