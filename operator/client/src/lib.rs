@@ -18,6 +18,7 @@ pub mod freeze;
 mod info;
 mod login;
 pub mod payload;
+pub mod policies;
 pub mod progress;
 pub mod settings;
 pub mod snapshot;

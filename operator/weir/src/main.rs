@@ -29,6 +29,7 @@ mod migrate;
 mod notice;
 mod operations;
 mod output;
+mod policy;
 mod private_file;
 mod redrive;
 mod release;
@@ -109,6 +110,13 @@ enum Command {
     Redrive(Box<Reporting<redrive::Options>>),
     /// Let blocked keys of a consumer with per-key order continue.
     Release(Box<Reporting<release::Options>>),
+    /// Create, list or delete the policies that give streams and consumers their settings by name.
+    Policy {
+        #[command(flatten)]
+        output: Output,
+        #[command(subcommand)]
+        command: Box<policy::Command>,
+    },
     /// Print a shell completion script.
     Completions {
         /// The shell to complete for.
@@ -179,6 +187,10 @@ async fn run(command: Command) -> anyhow::Result<()> {
         }
         Command::Redrive(options) => redrive::run(options.select()).await,
         Command::Release(options) => release::run(options.select()).await,
+        Command::Policy { output, command } => {
+            output.select();
+            policy::run(*command).await
+        }
         Command::Completions { shell } => completions(shell),
     }
 }

@@ -35,7 +35,7 @@ struct Response {
 }
 
 /// A name becomes one token of the request's subject.
-fn name(text: &str) -> Result<String, &'static str> {
+pub fn name(text: &str) -> Result<String, &'static str> {
     let is_special = |it: char| it.is_whitespace() || it.is_control() || ".*>".contains(it);
     match text.is_empty() || text.contains(is_special) {
         true => Err("a name is not empty, and has no spaces, dots or wildcards"),

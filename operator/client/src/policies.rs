@@ -1,0 +1,81 @@
+//! The policies of an account. Only Weir has this API, from 0.5.0 on.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use jetstream_api::policy::Policy;
+use serde_json::{Value, json};
+
+use crate::{Endpoint, RequestError};
+
+pub const LIST: &str = "POLICY.LIST";
+/// How long to wait for the first listing. nats-server does not respond to a request that it does not know.
+pub const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The request that creates or replaces a policy.
+pub fn put_request(name: &str) -> String {
+    format!("POLICY.PUT.{name}")
+}
+
+pub fn delete_request(name: &str) -> String {
+    format!("POLICY.DELETE.{name}")
+}
+
+/// Whether two policies have the same effect, whoever manages them.
+pub fn is_equivalent(one: &Policy, other: &Policy) -> bool {
+    one.streams == other.streams
+        && one.consumers == other.consumers
+        && one.settings == other.settings
+}
+
+impl Endpoint {
+    /// `None` if JetStream responds, but not to a listing of policies.
+    pub async fn policies(&self) -> Result<Option<Vec<Policy>>> {
+        if !self.responds_to_listing().await {
+            // This waits for a leader, so that an election is not taken for a server without policies.
+            self.act("STREAM.NAMES", &Value::Null).await?;
+            if !self.responds_to_listing().await {
+                return Ok(None);
+            }
+        }
+        self.list(LIST, "policies").await.map(Some)
+    }
+
+    async fn responds_to_listing(&self) -> bool {
+        let probe = async_nats::Request::new().timeout(Some(PROBE_TIMEOUT));
+        let subject = format!("{}.{LIST}", self.api);
+        let response = self.send::<Value>(&subject, probe).await;
+        !matches!(response, Err(RequestError::NoAnswer { .. }))
+    }
+
+    pub async fn put_policy(&self, policy: &Policy) -> Result<()> {
+        self.act(&put_request(&policy.name), &json!(policy)).await
+    }
+
+    /// Creates the policies that the account lacks, and changes none that it has. Returns a warning for each one that is not in
+    /// effect afterwards.
+    pub async fn add_policies(&self, policies: &[Policy]) -> Result<Vec<String>> {
+        if policies.is_empty() {
+            return Ok(Vec::new());
+        }
+        let existing = self.policies().await?;
+        let existing = existing
+            .context("the server does not support policies, or the user may not list them")?;
+        let mut warnings = Vec::new();
+        for policy in policies {
+            let name = &policy.name;
+            match existing.iter().find(|it| it.name == *name) {
+                Some(found) if is_equivalent(found, policy) => {}
+                Some(_) => warnings.push(format!(
+                    "policy {name} exists with other settings, and is left as it is"
+                )),
+                None => {
+                    if let Err(error) = self.put_policy(policy).await {
+                        warnings.push(format!("cannot create policy {name}: {error:#}"));
+                    }
+                }
+            }
+        }
+        Ok(warnings)
+    }
+}
