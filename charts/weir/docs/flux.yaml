@@ -70,6 +70,7 @@ spec:
         has(status.conditions) && status.observedGeneration == metadata.generation
         && status.conditions.exists(c, c.type == 'Stalled' && c.status == 'True')
     - {apiVersion: weir.dev/v1, kind: Account, current: *current, failed: *failed}
+    - {apiVersion: weir.dev/v1, kind: Policy, current: *current, failed: *failed}
     - {apiVersion: weir.dev/v1, kind: Stream, current: *current, failed: *failed}
     - {apiVersion: weir.dev/v1, kind: Consumer, current: *current, failed: *failed}
     - {apiVersion: weir.dev/v1, kind: KVBucket, current: *current, failed: *failed}

@@ -15,6 +15,7 @@ groups:
       - connection.tls.secretName
   - resources: [accounts]
     secrets: [keySecretRef.name]
+  - resources: [policies]
   - resources: [users]
     exempt:
       secretTemplate: The operator writes this Secret, and only if it owns it.

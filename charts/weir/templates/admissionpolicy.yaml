@@ -75,7 +75,7 @@ spec:
       - apiGroups: [weir.dev]
         apiVersions: ["*"]
         operations: [UPDATE]
-        resources: [accounts, users, streams, consumers, kvbuckets, objectstores, bridges]
+        resources: [accounts, users, policies, streams, consumers, kvbuckets, objectstores, bridges]
   validations:
     {{- range list "accountRef" "clusterRef" }}
     - expression: >-

@@ -1,10 +1,10 @@
 {{- define "weir.rules" }}
 # Weir's custom resources. The operator patches their finalizers, annotations and status.
 - apiGroups: [weir.dev]
-  resources: [clusters, accounts, users, streams, consumers, kvbuckets, objectstores, bridges]
+  resources: [clusters, accounts, users, policies, streams, consumers, kvbuckets, objectstores, bridges]
   verbs: [get, list, watch, patch]
 - apiGroups: [weir.dev]
-  resources: [clusters/status, accounts/status, users/status, streams/status, consumers/status, kvbuckets/status, objectstores/status, bridges/status]
+  resources: [clusters/status, accounts/status, users/status, policies/status, streams/status, consumers/status, kvbuckets/status, objectstores/status, bridges/status]
   verbs: [get, patch]
 # Required for owner references under the OwnerReferencesPermissionEnforcement admission plugin.
 - apiGroups: [weir.dev]
@@ -223,7 +223,7 @@ metadata:
 rules:
   # No status subresources: the operator trusts the status to identify the account on the brokers.
   - apiGroups: [weir.dev]
-    resources: [clusters, clusters/scale, accounts, users, streams, consumers, kvbuckets, objectstores, bridges]
+    resources: [clusters, clusters/scale, accounts, users, policies, streams, consumers, kvbuckets, objectstores, bridges]
     verbs: [create, update, patch, delete, deletecollection]
   - apiGroups: [weir.dev]
     resources: [backups, scheduledbackups, restores]

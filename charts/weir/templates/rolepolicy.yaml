@@ -3,7 +3,7 @@ Deleting a watched namespace also deletes the Role that the operator needs to re
 while a resource still has one, and Kubernetes retries. Unlike a finalizer on the Role, they leave nothing behind after a rollback.
 */}}
 {{- if and .Values.watchNamespaces .Values.rbac.create .Values.deletionProtection.admissionPolicy }}
-{{- range $kind := list "Cluster" "Account" "User" "Stream" "Consumer" "KVBucket" "ObjectStore" "Bridge" }}
+{{- range $kind := list "Cluster" "Account" "User" "Policy" "Stream" "Consumer" "KVBucket" "ObjectStore" "Bridge" }}
 {{- $name := printf "%s-%s-cleanup-%s" (include "weir.name" $) $.Release.Namespace (lower $kind) }}
 ---
 apiVersion: admissionregistration.k8s.io/v1

@@ -9,7 +9,7 @@ use kube::CustomResourceExt;
 use serde_json::{Value, json};
 
 use crate::{
-    Account, Backup, Bridge, Cluster, Consumer, KVBucket, Kind, ObjectStore, Restore,
+    Account, Backup, Bridge, Cluster, Consumer, KVBucket, Kind, ObjectStore, Policy, Restore,
     ScheduledBackup, Stream, User,
 };
 
@@ -35,6 +35,7 @@ pub fn definition(kind: Kind) -> CustomResourceDefinition {
     adapted(match kind {
         Kind::Account => Account::crd(),
         Kind::User => User::crd(),
+        Kind::Policy => Policy::crd(),
         Kind::Stream => Stream::crd(),
         Kind::KVBucket => KVBucket::crd(),
         Kind::ObjectStore => ObjectStore::crd(),

@@ -302,6 +302,7 @@ fn resource(kind: Kind, document: Value) -> Result<Resource, Vec<Complaint>> {
     let resource = match kind {
         Kind::Account => Resource::Account(typed(document)?),
         Kind::User => Resource::User(typed(document)?),
+        Kind::Policy => Resource::Policy(typed(document)?),
         Kind::Stream => Resource::Stream(typed(document)?),
         Kind::KVBucket => Resource::KVBucket(typed(document)?),
         Kind::ObjectStore => Resource::ObjectStore(typed(document)?),

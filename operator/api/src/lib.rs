@@ -1,7 +1,7 @@
 //! The resources of `weir.dev/v1`: what people write to say which accounts, users, streams,
 //! consumers and buckets a broker cluster should hold.
 //!
-//! - [`Account`], [`User`], [`Stream`], [`Consumer`], [`KVBucket`], [`ObjectStore`]: the kinds, each in its own file
+//! - [`Account`], [`User`], [`Policy`], [`Stream`], [`Consumer`], [`KVBucket`], [`ObjectStore`]: the kinds, each in its own file
 //!   with its rules. The schemas in `crds/` are generated from them.
 //! - [`Cluster`]: the brokers themselves, which only Kubernetes runs.
 //! - [`Bridge`]: a connector to another system; the crate `bridge-spec` has its pipeline.
@@ -34,6 +34,7 @@ mod rate_limits;
 mod reason;
 mod reference;
 mod resource;
+pub mod settings_policy;
 mod spelling;
 pub mod status;
 pub mod stream;
@@ -58,6 +59,7 @@ pub use rate_limits::{RateLimits, StreamRateLimits};
 pub use reason::{Explanation, Reason};
 pub use reference::{AccountRef, ClusterRef, Connection, ConnectionTls, SecretKeyRef, StreamRef};
 pub use resource::{Kind, Resource, ResourceId};
+pub use settings_policy::{Policy, PolicySpec, PolicyStatus};
 pub use status::{FieldDiff, SyncStatus};
 pub use stream::{Stream, StreamSpec, StreamStatus};
 pub use unmanaged::{Unmanaged, UnmanagedList};

@@ -274,7 +274,7 @@ reasons! {
         ClusterNotReady: "The Cluster has no keys, certificates or brokers yet."
             => "Check the Cluster.";
         Conflict: "The name has another owner."
-            => "Rename it, or adopt what exists." in "develop/resources.md#policies";
+            => "Rename it, or adopt what exists." in "develop/resources.md#adoption-drift-and-deletion";
         CredentialsNotUsable: "A Secret holds invalid credentials."
             => "Correct the Secret.";
         GrantNotResolved: "A User's grant names a stream, consumer or bucket that does not exist, or a subject that it cannot get."

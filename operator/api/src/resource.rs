@@ -6,7 +6,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
 use crate::{
     Account, AccountRef, Connection, Consumer, DEFAULT_NAMESPACE, KVBucket, ObjectStore, Policies,
-    Stream, SyncStatus, User,
+    Policy, Stream, SyncStatus, User,
 };
 
 /// The kinds of resources, in the order in which they depend on each other.
@@ -14,6 +14,7 @@ use crate::{
 pub enum Kind {
     Account,
     User,
+    Policy,
     Stream,
     KVBucket,
     ObjectStore,
@@ -33,6 +34,7 @@ pub struct ResourceId {
 pub enum Resource {
     Account(Box<Account>),
     User(Box<User>),
+    Policy(Box<Policy>),
     Stream(Box<Stream>),
     KVBucket(Box<KVBucket>),
     ObjectStore(Box<ObjectStore>),
@@ -40,9 +42,10 @@ pub enum Resource {
 }
 
 impl Kind {
-    pub const ALL: [Kind; 6] = [
+    pub const ALL: [Kind; 7] = [
         Kind::Account,
         Kind::User,
+        Kind::Policy,
         Kind::Stream,
         Kind::KVBucket,
         Kind::ObjectStore,
@@ -54,6 +57,7 @@ impl Kind {
         match self {
             Kind::Account => "Account",
             Kind::User => "User",
+            Kind::Policy => "Policy",
             Kind::Stream => "Stream",
             Kind::KVBucket => "KVBucket",
             Kind::ObjectStore => "ObjectStore",
@@ -79,6 +83,7 @@ impl Resource {
         match self {
             Resource::Account(_) => Kind::Account,
             Resource::User(_) => Kind::User,
+            Resource::Policy(_) => Kind::Policy,
             Resource::Stream(_) => Kind::Stream,
             Resource::KVBucket(_) => Kind::KVBucket,
             Resource::ObjectStore(_) => Kind::ObjectStore,
@@ -90,6 +95,7 @@ impl Resource {
         match self {
             Resource::Account(account) => &account.metadata,
             Resource::User(user) => &user.metadata,
+            Resource::Policy(policy) => &policy.metadata,
             Resource::Stream(stream) => &stream.metadata,
             Resource::KVBucket(bucket) => &bucket.metadata,
             Resource::ObjectStore(store) => &store.metadata,
@@ -101,6 +107,7 @@ impl Resource {
         match self {
             Resource::Account(account) => &mut account.metadata,
             Resource::User(user) => &mut user.metadata,
+            Resource::Policy(policy) => &mut policy.metadata,
             Resource::Stream(stream) => &mut stream.metadata,
             Resource::KVBucket(bucket) => &mut bucket.metadata,
             Resource::ObjectStore(store) => &mut store.metadata,
@@ -122,6 +129,7 @@ impl Resource {
         match self {
             Resource::Account(account) => account.status.as_ref().map(|status| &status.sync),
             Resource::User(user) => user.status.as_ref().map(|status| &status.sync),
+            Resource::Policy(policy) => policy.status.as_ref().map(|status| &status.sync),
             Resource::Stream(stream) => stream.status.as_ref().map(|status| &status.sync),
             Resource::KVBucket(bucket) => bucket.status.as_ref().map(|status| &status.sync),
             Resource::ObjectStore(store) => store.status.as_ref().map(|status| &status.sync),
@@ -134,6 +142,7 @@ impl Resource {
         match self {
             Resource::Account(_) => (None, None),
             Resource::User(user) => (Some(&user.spec.account_ref), None),
+            Resource::Policy(policy) => (Some(&policy.spec.account_ref), None),
             Resource::Stream(stream) => (
                 stream.spec.account_ref.as_ref(),
                 stream.spec.connection.as_ref(),
@@ -161,6 +170,7 @@ impl Resource {
                 deletion: user.spec.deletion_policy,
                 ..Policies::default()
             },
+            Resource::Policy(policy) => policy.spec.policies(),
             Resource::Stream(stream) => stream.spec.policies(),
             Resource::KVBucket(bucket) => bucket.spec.policies(),
             Resource::ObjectStore(store) => store.spec.policies(),
@@ -185,6 +195,7 @@ impl Resource {
         let checked = match (self, old) {
             (Resource::Account(new), Some(Resource::Account(old))) => new.validate_cel_update(old),
             (Resource::User(new), Some(Resource::User(old))) => new.validate_cel_update(old),
+            (Resource::Policy(new), Some(Resource::Policy(old))) => new.validate_cel_update(old),
             (Resource::Stream(new), Some(Resource::Stream(old))) => new.validate_cel_update(old),
             (Resource::KVBucket(new), Some(Resource::KVBucket(old))) => {
                 new.validate_cel_update(old)
@@ -197,6 +208,7 @@ impl Resource {
             }
             (Resource::Account(new), _) => new.validate_cel(),
             (Resource::User(new), _) => new.validate_cel(),
+            (Resource::Policy(new), _) => new.validate_cel(),
             (Resource::Stream(new), _) => new.validate_cel(),
             (Resource::KVBucket(new), _) => new.validate_cel(),
             (Resource::ObjectStore(new), _) => new.validate_cel(),

@@ -125,7 +125,7 @@ impl SyncStatus {
     }
 }
 
-/// The part of the status that all eleven kinds have.
+/// The part of the status that all kinds have.
 pub trait Reported {
     fn observed_generation(&self) -> Option<i64>;
 
@@ -155,6 +155,7 @@ macro_rules! reported {
 reported!(
     Account.sync,
     User.sync,
+    Policy.sync,
     Stream.sync,
     KVBucket.sync,
     ObjectStore.sync,

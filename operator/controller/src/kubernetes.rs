@@ -188,10 +188,11 @@ impl Kubernetes {
 impl State {
     /// The objects of a collection that match the query's label selector. Without a namespace, the path lists all.
     fn list(&self, path: &str, query: &str) -> Option<Value> {
-        const KINDS: [&str; 12] = [
+        const KINDS: [&str; 13] = [
             "clusters",
             "accounts",
             "users",
+            "policies",
             "streams",
             "kvbuckets",
             "objectstores",

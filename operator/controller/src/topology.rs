@@ -1,4 +1,4 @@
-//! The controllers of the kinds that live on brokers: Accounts, Users, Streams, KVBuckets, ObjectStores and Consumers.
+//! The controllers of the kinds that live on brokers: Accounts, Users, Policies, Streams, KVBuckets, ObjectStores and Consumers.
 //!
 //! Each kind has a controller, which runs the steps of the `reconcile` crate for one object at a time. `watches` fill the `world`
 //! and publish the changes that `triggers` map to dependent objects. `object` finds the servers (`placement`, `sites`),
@@ -27,7 +27,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use api::{Account, Consumer, KVBucket, ObjectStore, ResourceId, Stream, User};
+use api::{Account, Consumer, KVBucket, ObjectStore, Policy, ResourceId, Stream, User};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::Secret;
@@ -87,6 +87,7 @@ pub fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static
         context,
         watches::controllers::<User>(context, &feed, &coverage),
     );
+    let policies = watches::controllers::<Policy>(context, &feed, &coverage);
     let streams = watches::controllers::<Stream>(context, &feed, &coverage);
     let kv_buckets = watches::controllers::<KVBucket>(context, &feed, &coverage);
     let object_stores = watches::controllers::<ObjectStore>(context, &feed, &coverage);
@@ -96,6 +97,7 @@ pub fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static
     let world = World {
         accounts: stores(&accounts),
         users: stores(&users),
+        policies: stores(&policies),
         streams: stores(&streams),
         kv_buckets: stores(&kv_buckets),
         object_stores: stores(&object_stores),
@@ -113,6 +115,7 @@ pub fn controllers(context: &Arc<Context>, stop: &Stop) -> Vec<BoxFuture<'static
     all.extend(bridges::start(topology, stop, bridges));
     all.extend(start(topology, stop, accounts));
     all.extend(start(topology, stop, users));
+    all.extend(start(topology, stop, policies));
     all.extend(start(topology, stop, streams));
     all.extend(start(topology, stop, kv_buckets));
     all.extend(start(topology, stop, object_stores));

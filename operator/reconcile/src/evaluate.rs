@@ -11,6 +11,7 @@ use crate::identities::{Registry, accounts, deletion_login, mqtt, usage, users};
 use crate::observe::{Listings, Observer};
 use crate::owner::OwnerId;
 use crate::plan::History;
+use crate::policies::PolicySession;
 use crate::replicas::Replicas;
 use crate::report::{Outcome, Status};
 use crate::set::Lookup;
@@ -18,7 +19,7 @@ use crate::status::{
     MqttUnavailable, Verdict, dead_letter_condition, mqtt_condition, pause, replication,
     scheduling, sync_status,
 };
-use crate::validate::{Validated, ValidatedAccount, ValidatedAsset, validate};
+use crate::validate::{Validated, ValidatedAccount, ValidatedAsset, ValidatedPolicy, validate};
 
 /// The dependencies for evaluating a resource.
 #[derive(Clone, Copy)]
@@ -217,8 +218,11 @@ impl Evaluator<'_> {
                 Self::account(registry, resource, &account).await
             }
             (Ok(Validated::Asset(asset)), ..) => self.asset(resource, asset, before).await,
-            (Ok(Validated::Account(_) | Validated::User(_)), ..) => {
-                let message = "Accounts and Users cannot be managed on external servers";
+            (Ok(Validated::Policy(policy)), Site::Cluster(registry), _) => {
+                self.policy(registry, resource, &policy, before).await
+            }
+            (Ok(Validated::Account(_) | Validated::User(_) | Validated::Policy(_)), ..) => {
+                let message = "Accounts, Users and Policies cannot be managed on external servers";
                 Evaluation::plain(kind, Verdict::stalled(Reason::NotServed, &message))
             }
         }
@@ -279,6 +283,44 @@ impl Evaluator<'_> {
             )
         })?;
         Ok((key.public_key(), Caller::Account(Box::new(key))))
+    }
+
+    async fn policy(
+        self,
+        registry: Registry<'_>,
+        resource: &Resource,
+        desired: &ValidatedPolicy,
+        before: Option<&SyncStatus>,
+    ) -> Evaluation {
+        if resource.is_deleted() && !resource.policies().deletes() {
+            return Evaluation::plain(Kind::Policy, Verdict::Gone(None));
+        }
+        let caller = match Self::login(registry, resource, &desired.account).await {
+            Ok((_, caller)) => caller,
+            Err(verdict) => return Evaluation::plain(Kind::Policy, verdict),
+        };
+        let generation = resource.metadata().generation;
+        let session = PolicySession {
+            observer: Observer {
+                broker: registry.broker,
+                caller: &caller,
+                domain: None,
+                listings: self.listings,
+                now: self.environment.now(),
+            },
+            owner: self.owner,
+            lookup: self.lookup,
+            resource,
+            was_synced: generation.is_some()
+                && before.is_some_and(|it| {
+                    it.observed_generation == generation && it.is_true(api::status::SYNCED)
+                }),
+        };
+        let (verdict, diff) = session.reconcile(desired).await;
+        Evaluation {
+            diff,
+            ..Evaluation::plain(Kind::Policy, verdict)
+        }
     }
 
     async fn asset(

@@ -176,6 +176,7 @@ fn links_to(resource: &Resource, stream: &str) -> bool {
             })
         }
         Resource::Consumer(it) => it.spec.dead_letter.iter().any(|to| to.stream == stream),
+        Resource::Policy(it) => it.spec.dead_letter.iter().any(|to| to.stream == stream),
         Resource::User(_) => resource
             .annotation(api::bridge::STREAMS_ANNOTATION)
             .is_some_and(|names| names.split(' ').any(|name| name == stream)),

@@ -40,6 +40,7 @@ pub mod pages;
 mod pass;
 mod permit;
 mod plan;
+mod policies;
 mod private_inbox;
 mod replicas;
 mod report;

@@ -170,9 +170,11 @@ impl Reconciler {
         let (deleted, desired): (Vec<&Resource>, Vec<&Resource>) =
             set.iter().partition(|resource| resource.is_deleted());
         let is_asset = |resource: &&&Resource| resource.kind() > Kind::User;
-        let first = deleted.iter().rev().filter(is_asset);
+        let mut first = Vec::from_iter(deleted.iter().rev().filter(is_asset));
+        // A Policy may forbid the deletion of the assets that go with it.
+        first.sort_by_key(|resource| resource.kind() != Kind::Policy);
         let last = deleted.iter().rev().filter(|resource| !is_asset(resource));
-        for resource in first.chain(&desired).chain(last) {
+        for resource in first.into_iter().chain(&desired).chain(last) {
             let evaluator = Evaluator {
                 resolves_grants: false,
                 ..self.evaluator(&*self.store, set)

@@ -190,6 +190,8 @@ fn placement(resource: &Resource) -> Option<&Placement> {
         Resource::Stream(it) => it.spec.placement.as_ref(),
         Resource::KVBucket(it) => it.spec.placement.as_ref(),
         Resource::ObjectStore(it) => it.spec.placement.as_ref(),
-        Resource::Account(_) | Resource::User(_) | Resource::Consumer(_) => None,
+        Resource::Account(_) | Resource::User(_) | Resource::Policy(_) | Resource::Consumer(_) => {
+            None
+        }
     }
 }

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use api::stream::SourceStatus;
 use api::{
-    AccountStatus, ConsumerStatus, FieldDiff, KVBucketStatus, Kind, ObjectStoreStatus, Resource,
-    ResourceId, StreamStatus, SyncStatus, UserStatus, status,
+    AccountStatus, ConsumerStatus, FieldDiff, KVBucketStatus, Kind, ObjectStoreStatus,
+    PolicyStatus, Resource, ResourceId, StreamStatus, SyncStatus, UserStatus, status,
 };
 use k8s_openapi::jiff::Timestamp;
 
@@ -54,6 +54,7 @@ pub enum Action {
 pub enum Status {
     Account(AccountStatus),
     User(UserStatus),
+    Policy(PolicyStatus),
     Stream(StreamStatus),
     KVBucket(KVBucketStatus),
     ObjectStore(ObjectStoreStatus),
@@ -132,6 +133,7 @@ impl Status {
         match kind {
             Kind::Account => Status::Account(AccountStatus::default()),
             Kind::User => Status::User(UserStatus::default()),
+            Kind::Policy => Status::Policy(PolicyStatus::default()),
             Kind::Stream => Status::Stream(StreamStatus::default()),
             Kind::KVBucket => Status::KVBucket(KVBucketStatus::default()),
             Kind::ObjectStore => Status::ObjectStore(ObjectStoreStatus::default()),
@@ -182,6 +184,7 @@ impl Status {
         match self {
             Status::Account(status) => &status.sync,
             Status::User(status) => &status.sync,
+            Status::Policy(status) => &status.sync,
             Status::Stream(status) => &status.sync,
             Status::KVBucket(status) => &status.sync,
             Status::ObjectStore(status) => &status.sync,
@@ -193,6 +196,7 @@ impl Status {
         match self {
             Status::Account(status) => &mut status.sync,
             Status::User(status) => &mut status.sync,
+            Status::Policy(status) => &mut status.sync,
             Status::Stream(status) => &mut status.sync,
             Status::KVBucket(status) => &mut status.sync,
             Status::ObjectStore(status) => &mut status.sync,

@@ -161,9 +161,13 @@ impl Lookup for ResourceSet {
             Selection::Accounts => &[Kind::Account],
             Selection::StreamsNamed(_) => &[Kind::Stream, Kind::KVBucket, Kind::ObjectStore],
             Selection::ConsumersNamed(_) => &[Kind::Consumer],
-            Selection::ReferrersOf(..) => {
-                &[Kind::User, Kind::Stream, Kind::KVBucket, Kind::Consumer]
-            }
+            Selection::ReferrersOf(..) => &[
+                Kind::User,
+                Kind::Policy,
+                Kind::Stream,
+                Kind::KVBucket,
+                Kind::Consumer,
+            ],
             Selection::MembersOf(_) => &Kind::ALL,
             // Only resources on Kubernetes have a status in which to list unmanaged assets.
             Selection::AssetsOf(_) => &[],

@@ -186,7 +186,7 @@ pub(crate) fn has_jetstream(account: &Account) -> bool {
     account.spec.jetstream_limits.is_some() || !account.spec.jetstream_tiers.is_empty()
 }
 
-/// The address of a resource's asset. `None` for Accounts and Users, and for a Consumer whose stream is not known yet.
+/// The address of a resource's asset. `None` for Accounts, Users and Policies, and for a Consumer whose stream is not known yet.
 fn address(resource: &Resource) -> Option<Address> {
     Some(match resource {
         Resource::Stream(stream) => Address::Stream(stream.stream_name()),
@@ -196,7 +196,7 @@ fn address(resource: &Resource) -> Option<Address> {
             stream: consumer.status.as_ref()?.stream.clone()?,
             name: consumer.consumer_name(),
         },
-        Resource::Account(_) | Resource::User(_) => return None,
+        Resource::Account(_) | Resource::User(_) | Resource::Policy(_) => return None,
     })
 }
 

@@ -4,6 +4,7 @@ mod account;
 mod bucket;
 mod consumer;
 mod object_store;
+mod policy;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -11,6 +12,7 @@ mod user;
 
 use api::{APPROVE_ANNOTATION, Duration, Policies, Quantity, Resource, ResourceId};
 use data_encoding::HEXLOWER;
+use jetstream_api::keys::{BYTE_RATE, MESSAGE_RATE};
 use sha2::{Digest, Sha256};
 
 use crate::config::{Config, Field};
@@ -18,6 +20,7 @@ use crate::dereference::{AckCeilings, Place, References};
 
 pub(crate) use account::{Exporter, Rotation, Signing, ValidatedAccount, export_kind};
 pub(crate) use consumer::{complete as complete_consumer, follow_stream_replicas};
+pub(crate) use policy::ValidatedPolicy;
 pub use user::user_limits;
 pub(crate) use user::{Life, Proof, ValidatedUser, check_size};
 
@@ -37,6 +40,7 @@ pub(crate) struct Invalid {
 pub(crate) enum Validated {
     Account(Box<ValidatedAccount>),
     User(ValidatedUser),
+    Policy(ValidatedPolicy),
     Asset(ValidatedAsset),
 }
 
@@ -107,6 +111,7 @@ pub(crate) fn validate(resource: &Resource, to: References) -> Result<Validated,
             .map(Box::new)
             .map(Validated::Account),
         Resource::User(user) => user::validate(user, to).map(Validated::User),
+        Resource::Policy(policy) => policy::validate(policy, to).map(Validated::Policy),
         Resource::Stream(stream) => stream::validate(stream, to).map(Validated::Asset),
         Resource::KVBucket(bucket) => bucket::validate(bucket, to).map(Validated::Asset),
         Resource::ObjectStore(store) => object_store::validate(store, to).map(Validated::Asset),
@@ -121,7 +126,7 @@ pub(crate) fn address_of(
 ) -> Option<(Address, Option<String>)> {
     let valid = |name: String| Some(name).filter(|name| !name.contains('.'));
     let (address, domain) = match resource {
-        Resource::Account(_) | Resource::User(_) => return None,
+        Resource::Account(_) | Resource::User(_) | Resource::Policy(_) => return None,
         Resource::Stream(it) => (Address::Stream(valid(it.stream_name())?), &it.spec.domain),
         Resource::KVBucket(it) => (Address::Stream(valid(it.stream_name())?), &it.spec.domain),
         Resource::ObjectStore(it) => (Address::Stream(valid(it.stream_name())?), &it.spec.domain),
@@ -184,6 +189,17 @@ pub(crate) fn rates(limits: Option<api::RateLimits>) -> identity::Rates {
         bytes: limits.bytes.map_or(0, |bytes| bytes.bytes().max(1)),
         api_requests: limits.api_requests.map_or(0, u64::from),
     }
+}
+
+/// A stream's rate limits, as its metadata.
+fn stream_rates(
+    limits: Option<api::StreamRateLimits>,
+) -> impl Iterator<Item = (&'static str, String)> {
+    let rates = limits.unwrap_or_default();
+    let messages = rates.messages.map(|rate| (MESSAGE_RATE, u64::from(rate)));
+    let bytes = rates.bytes.map(|rate| (BYTE_RATE, rate.bytes().max(1)));
+    let all = messages.into_iter().chain(bytes);
+    all.map(|(key, rate)| (key, rate.to_string()))
 }
 
 fn bytes(quantity: Option<Quantity>) -> i64 {

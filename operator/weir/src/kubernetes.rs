@@ -13,10 +13,11 @@ use serde_json::Value;
 use crate::kubeconfig::Kubeconfig;
 
 /// All kinds, brokers first.
-pub const KINDS: [&str; 8] = [
+pub const KINDS: [&str; 9] = [
     "Cluster",
     "Account",
     "User",
+    "Policy",
     "Stream",
     "KVBucket",
     "ObjectStore",
@@ -131,6 +132,11 @@ pub async fn list(
     let mut page = ListParams::default().limit(PAGE);
     loop {
         let list = api.list(&page).await;
+        // An installation of 0.4.0 lacks this CRD.
+        if kind == "Policy" && matches!(&list, Err(kube::Error::Api(status)) if status.code == 404)
+        {
+            break;
+        }
         let list = list.with_context(|| format!("cannot list {kind} resources"))?;
         let next = list
             .metadata

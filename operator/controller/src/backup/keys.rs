@@ -9,7 +9,9 @@ pub mod tenant_users;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::backup::{JobSettings, RESTORED_ANNOTATION};
-use api::{Account, Bridge, Consumer, KVBucket, ObjectStore, Reason, Restore, Stream, User};
+use api::{
+    Account, Bridge, Consumer, KVBucket, ObjectStore, Policy, Reason, Restore, Stream, User,
+};
 use backups::keys::Bundle;
 use k8s_openapi::api::core::v1::Secret;
 use k8s_openapi::jiff::Timestamp;
@@ -152,6 +154,7 @@ pub async fn collect(
             ));
         }
     }
+    add_members::<Policy>(context, target, &mut bundle).await?;
     add_members::<Stream>(context, target, &mut bundle).await?;
     add_members::<KVBucket>(context, target, &mut bundle).await?;
     add_members::<ObjectStore>(context, target, &mut bundle).await?;

@@ -1,7 +1,8 @@
-//! A common interface to the six topology kinds.
+//! A common interface to the topology kinds.
 
 use api::{
-    Account, AccountRef, Consumer, KVBucket, Kind, ObjectStore, Resource, ResourceId, Stream, User,
+    Account, AccountRef, Consumer, KVBucket, Kind, ObjectStore, Policy, Resource, ResourceId,
+    Stream, User,
 };
 use kube::ResourceExt;
 use kube::core::NamespaceResourceScope;
@@ -82,6 +83,7 @@ macro_rules! topological {
 topological! {
     Account: |it| Parent::Resource(it.resource_id());
     User: |it| of_account(it, Some(&it.spec.account_ref));
+    Policy: |it| of_account(it, Some(&it.spec.account_ref));
     Stream: |it| of_account(it, it.spec.account_ref.as_ref());
     KVBucket: |it| of_account(it, it.spec.account_ref.as_ref());
     ObjectStore: |it| of_account(it, it.spec.account_ref.as_ref());

@@ -4,7 +4,9 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use api::status::{RECONCILING, Reported, STALLED, SYNCED};
-use api::{Account, Consumer, KVBucket, Kind, ObjectStore, Reason, ResourceId, Stream, User};
+use api::{
+    Account, Consumer, KVBucket, Kind, ObjectStore, Policy, Reason, ResourceId, Stream, User,
+};
 use futures::{StreamExt, stream};
 use kube::ResourceExt;
 use kube::core::DeserializeGuard;
@@ -266,6 +268,8 @@ impl Dependent for KVBucket {
 }
 
 impl Dependent for ObjectStore {}
+
+impl Dependent for Policy {}
 
 /// Changes with an asset's spec, and again once the brokers have that spec.
 fn applied_spec(object: &impl Topological) -> Value {

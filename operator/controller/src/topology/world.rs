@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use api::{
-    Account, Bridge, ClusterRef, Consumer, KVBucket, Kind, ObjectStore, Resource, ResourceId,
-    Stream, User,
+    Account, Bridge, ClusterRef, Consumer, KVBucket, Kind, ObjectStore, Policy, Resource,
+    ResourceId, Stream, User,
 };
 use kube::core::DeserializeGuard;
 use kube::runtime::reflector::{ObjectRef, Store};
@@ -23,6 +23,7 @@ pub type Guarded<K> = Store<DeserializeGuard<K>>;
 pub struct World {
     pub accounts: Vec<Guarded<Account>>,
     pub users: Vec<Guarded<User>>,
+    pub policies: Vec<Guarded<Policy>>,
     pub streams: Vec<Guarded<Stream>>,
     pub kv_buckets: Vec<Guarded<KVBucket>>,
     pub object_stores: Vec<Guarded<ObjectStore>>,
@@ -143,6 +144,7 @@ impl World {
         match kind {
             Kind::Account => count(&self.accounts),
             Kind::User => count(&self.users),
+            Kind::Policy => count(&self.policies),
             Kind::Stream => count(&self.streams),
             Kind::KVBucket => count(&self.kv_buckets),
             Kind::ObjectStore => count(&self.object_stores),
@@ -161,6 +163,7 @@ impl World {
         match id.kind {
             Kind::Account => get(&self.accounts, id).is_some(),
             Kind::User => get(&self.users, id).is_some(),
+            Kind::Policy => get(&self.policies, id).is_some(),
             Kind::Stream => get(&self.streams, id).is_some(),
             Kind::KVBucket => get(&self.kv_buckets, id).is_some(),
             Kind::ObjectStore => get(&self.object_stores, id).is_some(),
@@ -260,6 +263,7 @@ impl Lookup for World {
         match id.kind {
             Kind::Account => find(&self.accounts, id),
             Kind::User => find(&self.users, id),
+            Kind::Policy => find(&self.policies, id),
             Kind::Stream => find(&self.streams, id),
             Kind::KVBucket => find(&self.kv_buckets, id),
             Kind::ObjectStore => find(&self.object_stores, id),
@@ -274,6 +278,7 @@ impl Lookup for World {
             Selection::MembersOf(account) => {
                 let mut all = self.assets_of(account);
                 all.extend(select(&self.users, |it| it.parent().is(account)));
+                all.extend(select(&self.policies, |it| it.parent().is(account)));
                 all.extend(self.bridge_users());
                 all
             }
@@ -286,6 +291,9 @@ impl Lookup for World {
                     None => it.spec.stream_name.as_deref() == Some(name),
                 });
                 all.extend(select(&self.consumers, |it| {
+                    it.spec.dead_letter.iter().any(|to| to.stream == name)
+                }));
+                all.extend(select(&self.policies, |it| {
                     it.spec.dead_letter.iter().any(|to| to.stream == name)
                 }));
                 all.extend(select(&self.streams, |it| {
@@ -330,6 +338,7 @@ impl Lookup for World {
             .find(|it| it == ALL || filter(it))
             .map(|it| format!("namespace {it}"))
             .or_else(|| unparsable(&self.accounts, filter))
+            .or_else(|| unparsable(&self.policies, filter))
             .or_else(|| unparsable(&self.streams, filter))
             .or_else(|| unparsable(&self.kv_buckets, filter))
             .or_else(|| unparsable(&self.object_stores, filter))

@@ -5,6 +5,7 @@ mod causes;
 mod grants;
 mod keys;
 mod passwords;
+mod policies;
 mod replicas;
 mod reservation;
 mod revocation;

@@ -6,13 +6,13 @@ use api::stream::{
 };
 use api::{Duration, Resource, Stream};
 use client::fields::default_word;
-use jetstream_api::keys::{BYTE_RATE, DEAD_LETTERS_FROM, MESSAGE_RATE, STALE_READS};
+use jetstream_api::keys::{DEAD_LETTERS_FROM, STALE_READS};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::{
     Address, Approval, Invalid, ValidatedAsset, bytes, default_duplicate_window, invalid, limit,
-    long_enough, message_bytes, nanos,
+    long_enough, message_bytes, nanos, stream_rates,
 };
 use crate::config::{Config, STREAM_FIELDS, Unit};
 use crate::dereference::{AckCeilings, References};
@@ -65,11 +65,8 @@ fn config(stream: &Stream) -> Result<Config, Invalid> {
     if !spec.accept_dead_letters_from.is_empty() {
         config.set_label(DEAD_LETTERS_FROM, &spec.accept_dead_letters_from.join(","));
     }
-    let rates = spec.rate_limits.unwrap_or_default();
-    let messages = rates.messages.map(|rate| (MESSAGE_RATE, u64::from(rate)));
-    let bytes = rates.bytes.map(|rate| (BYTE_RATE, rate.bytes().max(1)));
-    for (key, rate) in messages.into_iter().chain(bytes) {
-        config.set_label(key, &rate.to_string());
+    for (key, rate) in stream_rates(spec.rate_limits) {
+        config.set_label(key, &rate);
     }
     set_limits(&mut config, stream)?;
     let marker = spec.subject_delete_marker_ttl;

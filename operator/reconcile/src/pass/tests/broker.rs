@@ -32,6 +32,7 @@ pub(super) struct FakeBroker {
     deletions: Mutex<BTreeMap<String, i64>>,
     /// The configurations by `STREAM` or `STREAM.CONSUMER`.
     configs: Mutex<BTreeMap<String, Value>>,
+    pub(super) policies: Mutex<BTreeMap<String, Value>>,
     scheduling: Mutex<Value>,
     /// The `config` of the JetStream report.
     capacity: Mutex<Value>,
@@ -52,6 +53,7 @@ impl FakeBroker {
             claims: Mutex::default(),
             deletions: Mutex::default(),
             configs: Mutex::default(),
+            policies: Mutex::default(),
             scheduling: Mutex::default(),
             capacity: Mutex::default(),
         }
@@ -176,6 +178,9 @@ impl FakeBroker {
                     .to_string()
                     .into_bytes()
             }
+            ["$JS", "API", "POLICY", request @ ..] => {
+                self.policy(request, payload).to_string().into_bytes()
+            }
             ["$JS", "API", kind, verb, name @ ..] => {
                 let body = serde_json::from_slice(payload).unwrap_or_default();
                 self.jetstream(kind, verb, &name.join("."), &body)
@@ -205,6 +210,25 @@ impl FakeBroker {
         let infos: Vec<Value> = infos.collect();
         let page: Vec<&Value> = infos.iter().skip(offset as usize).take(2).collect();
         json!({"total": infos.len(), "offset": offset, "limit": 2, "streams": page})
+    }
+
+    fn policy(&self, request: &[&str], payload: &[u8]) -> Value {
+        let mut policies = self.policies.lock();
+        match request {
+            ["LIST"] => {
+                json!({"total": policies.len(), "policies": Vec::from_iter(policies.values())})
+            }
+            ["PUT", name] => {
+                let policy: Value = serde_json::from_slice(payload).expect("a policy");
+                policies.insert((*name).to_owned(), policy.clone());
+                policy
+            }
+            ["DELETE", name] => {
+                policies.remove(*name);
+                json!({"success": true})
+            }
+            other => panic!("{other:?}"),
+        }
     }
 
     fn push(&self, payload: &[u8]) -> Value {

@@ -1,0 +1,105 @@
+//! Policy resources.
+
+use serde_json::{Value, json};
+
+use super::*;
+
+const DEAD_LETTERS: &str = "consumers: '*', deadLetter: {stream: FAILED}";
+
+/// An Account that allows all namespaces, and Policies that all name the policy `jobs`.
+fn resources(policies: &[(&str, &str)]) -> ResourceSet {
+    let account = "allowedNamespaces: ['*'], jetstreamLimits: {fileStore: 1Gi}";
+    let mut text = document("Account", "shop/a", account);
+    for (id, fields) in policies {
+        let spec = format!(
+            "accountRef: {{name: a, namespace: shop}}, name: jobs, streams: 'JOBS*', {fields}"
+        );
+        text += &document("Policy", id, &spec);
+    }
+    read(&text)
+}
+
+fn stored(world: &World) -> Value {
+    world
+        .broker
+        .policies
+        .lock()
+        .get("jobs")
+        .cloned()
+        .unwrap_or_default()
+}
+
+/// Reconciles `after`, and deletes the resources that only `before` has.
+fn replace(world: &World, before: &ResourceSet, mut after: ResourceSet) -> Report {
+    for removed in after.removed_since(before, Timestamp::UNIX_EPOCH) {
+        after.insert(removed);
+    }
+    world.pass(&after)
+}
+
+#[test]
+fn a_policy_follows_its_resource() {
+    let world = World::new();
+    let first = resources(&[("shop/p", DEAD_LETTERS)]);
+    assert!(world.pass(&first).is_synced());
+    let expected = json!({
+        "name": "jobs", "streams": "JOBS*", "consumers": "*", "owner": "Policy/shop/p@here",
+        "settings": {"weir.dev/dead-letter-stream": "FAILED"},
+    });
+    assert_eq!(stored(&world), expected);
+    assert_eq!(actions(&world.pass(&first)), []);
+
+    let second = resources(&[(
+        "shop/p",
+        "denyPurge: true, archive: {after: 1d}, rateLimits: {messages: 5}",
+    )]);
+    assert_eq!(
+        actions(&world.pass(&second)),
+        [(Kind::Policy, Action::Updated)]
+    );
+    let settings = json!({
+        "weir.dev/deny-purge": "true", "weir.archive.after": "1d", "weir.dev/max-messages-per-second": "5",
+    });
+    assert_eq!(stored(&world)["settings"], settings);
+
+    let report = replace(&world, &second, resources(&[]));
+    assert_eq!(actions(&report), [(Kind::Policy, Action::Deleted)]);
+    assert!(stored(&world).is_null());
+}
+
+#[test]
+fn a_policy_of_another_namespace_changes_nothing_and_can_be_deleted() {
+    let world = World::new();
+    let guest = resources(&[("guest/p", DEAD_LETTERS)]);
+    assert_eq!(reason(only(&world.pass(&guest), Kind::Policy)), "Invalid");
+    assert!(stored(&world).is_null());
+    assert!(only(&replace(&world, &guest, resources(&[])), Kind::Policy).is_gone);
+}
+
+#[test]
+fn an_unmanaged_policy_is_adopted_only_if_it_is_identical() {
+    for (target, expected) in [("FAILED", "Adopted"), ("OTHER", "Conflict")] {
+        let world = World::new();
+        let settings = json!({"weir.dev/dead-letter-stream": target});
+        let policy =
+            json!({"name": "jobs", "streams": "JOBS*", "consumers": "*", "settings": settings});
+        world
+            .broker
+            .policies
+            .lock()
+            .insert("jobs".to_owned(), policy);
+        let report = world.pass(&resources(&[("shop/p", DEAD_LETTERS)]));
+        assert_eq!(reason(only(&report, Kind::Policy)), expected);
+        assert_eq!(stored(&world)["settings"], settings);
+    }
+}
+
+#[test]
+fn a_renamed_resource_takes_the_policy_over_without_a_gap() {
+    let world = World::new();
+    let old = resources(&[("shop/old", DEAD_LETTERS)]);
+    world.pass(&old);
+    let report = replace(&world, &old, resources(&[("shop/new", DEAD_LETTERS)]));
+    assert_eq!(actions(&report), [(Kind::Policy, Action::Adopted)]);
+    assert_eq!(stored(&world)["owner"], "Policy/shop/new@here");
+}
