@@ -4,6 +4,7 @@
 //! Fields that the resource cannot express, and that would therefore show up as drift, are reported.
 
 mod names;
+mod policy;
 pub(crate) mod spec;
 #[cfg(test)]
 mod tests;
@@ -53,7 +54,7 @@ pub struct Exported {
     pub lost: Vec<String>,
 }
 
-/// Exports all streams, buckets, object stores and durable consumers that a caller can see.
+/// Exports all streams, buckets, object stores, durable consumers and policies that a caller can see.
 ///
 /// # Errors
 /// If a request to the servers fails.
@@ -94,6 +95,10 @@ pub async fn export(
             let consumer = export_consumer(export, &of, config.json(), info, &mut names);
             found.push(consumer);
         }
+    }
+    // A Policy has no `connection`.
+    if matches!(export.target, Target::Account(_)) {
+        found.extend(policy::all(observer, export, &mut names).await?);
     }
     Ok(found)
 }

@@ -32,6 +32,10 @@ impl Broker for Lists {
             "STREAM.LIST" => page("streams", &self.streams),
             "CONSUMER.LIST.ORDERS" => page("consumers", &self.consumers),
             request if request.starts_with("CONSUMER.LIST") => page("consumers", &[]),
+            "POLICY.LIST" => {
+                let subject = subject.to_owned();
+                return ready(Err(RequestError::NoAnswer { subject })).boxed();
+            }
             other => panic!("{other}"),
         };
         ready(Ok(response.to_string().into_bytes())).boxed()

@@ -47,7 +47,7 @@ pub(super) fn validate(policy: &api::Policy, to: References) -> Result<Validated
     Ok(ValidatedPolicy { account, policy })
 }
 
-fn settings(spec: &PolicySpec) -> BTreeMap<String, String> {
+pub(crate) fn settings(spec: &PolicySpec) -> BTreeMap<String, String> {
     let mut settings = BTreeMap::new();
     let mut set = |key: &str, value: &str| {
         settings.insert(key.to_owned(), value.to_owned());
