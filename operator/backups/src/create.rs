@@ -134,6 +134,7 @@ async fn create_locked(
         written_bytes: uploads.bytes,
         keys,
         streams,
+        policies: Default::default(),
         is_encrypted: false,
     };
     commit(repository, manifest).await

@@ -10,12 +10,13 @@
 //! A manifest names every object that its backup needs, so no backup depends on another's manifest. Data objects are
 //! never changed. With a passphrase, both are encrypted.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use crc_fast::CrcAlgorithm;
 use jetstream_api::config::StreamConfig;
+use jetstream_api::policy::Policy;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -56,6 +57,9 @@ pub struct Manifest {
     /// The encrypted [`Bundle`](crate::keys::Bundle).
     pub keys: Option<Object>,
     pub streams: Vec<Stream>,
+    /// The policies of each account that has any. Releases up to 0.4.0 ignore them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub policies: BTreeMap<String, Vec<Policy>>,
     /// Whether it is stored encrypted, and so are all its objects.
     #[serde(skip)]
     pub is_encrypted: bool,

@@ -87,6 +87,7 @@ impl Import {
                 written_bytes: 0,
                 keys: None,
                 streams: Vec::new(),
+                policies: Default::default(),
                 is_encrypted: false,
             },
         })

@@ -59,6 +59,7 @@ impl Safety {
             written_bytes: 0,
             keys: None,
             streams: Vec::new(),
+            policies: Default::default(),
             is_encrypted: false,
         };
         Safety { manifest }
