@@ -9,7 +9,7 @@ use crate::format::{Manifest, Missing, Object, Selection, Stream, new_id, now_ns
 use crate::repository::Uploads;
 use crate::rounds::{NO_RESPONSE, nodes, read_streams};
 use crate::safety::protected_series;
-use crate::{Account, Repository, history, incarnation, listed, order};
+use crate::{Account, Repository, history, incarnation, listed, order, policies};
 
 /// A stream is copied in full again once its segments hold this many times its messages.
 const AMPLIFICATION_MAX: u64 = 2;
@@ -116,6 +116,7 @@ async fn create_locked(
         "nothing was backed up: {}",
         listed(&missing)
     );
+    let policies = policies::read(accounts, &mut missing).await;
     let keys = match request.keys {
         Some(sealed) => Some(uploads.add(sealed.into()).await?),
         None => None,
@@ -134,7 +135,7 @@ async fn create_locked(
         written_bytes: uploads.bytes,
         keys,
         streams,
-        policies: Default::default(),
+        policies,
         is_encrypted: false,
     };
     commit(repository, manifest).await

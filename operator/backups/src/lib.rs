@@ -30,6 +30,7 @@ mod key_updates;
 pub mod keys;
 mod lock;
 mod order;
+mod policies;
 mod proof;
 mod prune;
 mod replay;

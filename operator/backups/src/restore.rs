@@ -13,13 +13,14 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, Result, bail, ensure};
 use client::progress::say;
 use client::{ConsumerInfo, code, codes};
+use jetstream_api::policy::Policy;
 use serde_json::Value;
 
 use crate::account::StreamInfo;
 use crate::format::Index;
 use crate::replay::replay;
 use crate::safety::Safety;
-use crate::{Account, Repository, Wanted, consumer, listed};
+use crate::{Account, Repository, Wanted, consumer, listed, policies};
 use live::{ATTEMPTS_MAX, Former, GOT_MESSAGES, RETRY_DELAY, clear, is_used};
 use plan::Step;
 
@@ -89,6 +90,8 @@ pub struct Restore<'a> {
     done: Restored,
     /// The restored streams that have [`RUN_KEY`].
     marked: Vec<(&'a Account, String)>,
+    /// The policies of the backup, with the accounts that get them.
+    policies: Vec<(&'a Account, Vec<Policy>)>,
     safety: Safety,
     plan: Plan,
 }
@@ -170,6 +173,11 @@ impl<'a> Restore<'a> {
             }
         }
         if errors.is_empty() {
+            // Policies come last, because they may forbid the deletion of a stream that is replaced.
+            for (account, saved) in &self.policies {
+                let warnings = policies::restore(account, saved, &adapt).await;
+                self.done.warnings.extend(warnings);
+            }
             for (account, name) in &self.marked {
                 if let Err(error) = unmark(account, name).await {
                     self.done.warnings.push(format!(

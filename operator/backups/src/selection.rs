@@ -21,7 +21,7 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    fn has_account(&self, account: &str) -> bool {
+    pub(crate) fn has_account(&self, account: &str) -> bool {
         self.account.as_ref().is_none_or(|wanted| wanted == account)
             && self.skipped_accounts.iter().all(|it| it != account)
             && (self.namespaces.is_empty()

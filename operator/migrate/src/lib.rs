@@ -104,12 +104,25 @@ impl Migration {
                 );
             }
         }
+        gaps.extend(self.carry_policies().await?);
         ensure!(
             gaps.is_empty(),
             "all streams are cut over, but {}",
             gaps.join("; ")
         );
         Ok(())
+    }
+
+    /// Gives the target the source's policies, and describes those that are not in effect there. This comes last, because a
+    /// policy may forbid the deletion of an unfinished copy.
+    async fn carry_policies(&self) -> Result<Vec<String>> {
+        let carried = async {
+            let policies = self.source.policies().await?.unwrap_or_default();
+            self.target.add_policies(&policies).await
+        };
+        carried
+            .await
+            .context("all streams are cut over, but the account's policies are not")
     }
 
     /// Returns the streams that are not cut over to the source, and deletes their copies.

@@ -98,6 +98,7 @@ impl<'a> Restore<'a> {
             steps: Vec::new(),
             done: Restored::default(),
             marked: Vec::new(),
+            policies: Vec::new(),
             safety: Safety::before(&chosen.manifest),
             plan: Plan::default(),
         };
@@ -156,6 +157,7 @@ impl<'a> Restore<'a> {
             );
             self.plan.notes.push(note);
         }
+        self.find_policies(manifest, &streams, accounts);
         let mut skipped = Vec::new();
         for stream in &streams {
             let account = target(stream, &streams, accounts, self.options)?;
@@ -192,6 +194,25 @@ impl<'a> Restore<'a> {
             self.plan.notes.push(note);
         }
         Ok(())
+    }
+
+    /// A restore of named streams leaves the policies out, because they would change the account's other streams too.
+    fn find_policies(&mut self, manifest: &Manifest, streams: &[&Stream], accounts: &'a [Account]) {
+        let options = self.options;
+        let all = manifest.policies.iter();
+        for (name, policies) in all.filter(|(name, _)| options.wanted.has_account(name)) {
+            let account = match streams.iter().find(|stream| stream.account == *name) {
+                Some(stream) => target(stream, streams, accounts, options).ok(),
+                None => accounts.iter().find(|account| account.name == *name),
+            };
+            match account.filter(|_| options.wanted.streams.is_empty()) {
+                Some(account) => self.policies.push((account, policies.clone())),
+                None => {
+                    let note = format!("the policies of account {name} are left out");
+                    self.plan.notes.push(note);
+                }
+            }
+        }
     }
 
     fn time_ns(&self) -> Option<i64> {

@@ -1,0 +1,68 @@
+//! Saves and restores the policies of accounts.
+
+use std::collections::BTreeMap;
+
+use client::codes::NOT_ENABLED_FOR_ACCOUNT;
+use client::progress::say;
+use client::unless;
+use jetstream_api::keys::OWNER;
+use jetstream_api::policy::Policy;
+use serde_json::{Value, json};
+
+use crate::Account;
+use crate::format::Missing;
+use crate::rounds::NO_RESPONSE;
+
+/// The policies by account. An account whose listing fails becomes `missing`, so that the backup is reported as incomplete.
+pub(crate) async fn read(
+    accounts: &[Account],
+    missing: &mut Vec<Missing>,
+) -> BTreeMap<String, Vec<Policy>> {
+    let mut all = BTreeMap::new();
+    for account in accounts {
+        let name = &account.name;
+        let is_unreachable = missing.iter().any(|it| {
+            it.account.as_ref() == Some(name) && (it.stream.is_none() || it.reason == NO_RESPONSE)
+        });
+        if is_unreachable {
+            continue;
+        }
+        match unless(NOT_ENABLED_FOR_ACCOUNT, account.api.policies().await) {
+            Ok(Some(Some(policies))) if !policies.is_empty() => {
+                all.insert(name.clone(), policies);
+            }
+            Ok(Some(None)) => say(
+                name,
+                "no policies are saved: the server has no such API, or the user may not list them",
+            ),
+            Ok(_) => {}
+            Err(error) => missing.push(Missing::account(
+                name,
+                error.context("cannot list its policies"),
+            )),
+        }
+    }
+    all
+}
+
+/// Creates the policies that the account lacks, and returns warnings. `adapt` changes their owners as it does in metadata.
+pub(crate) async fn restore(
+    account: &Account,
+    policies: &[Policy],
+    adapt: impl Fn(&mut Value),
+) -> Vec<String> {
+    let mut policies = policies.to_vec();
+    for policy in policies.iter_mut().filter(|it| !it.owner.is_empty()) {
+        let mut metadata = json!({OWNER: policy.owner});
+        adapt(&mut metadata);
+        metadata[OWNER]
+            .as_str()
+            .unwrap_or_default()
+            .clone_into(&mut policy.owner);
+    }
+    let warnings = account.api.add_policies(&policies).await;
+    let warnings =
+        warnings.unwrap_or_else(|error| vec![format!("its policies were not restored: {error:#}")]);
+    let labelled = |warning| format!("account {}: {warning}", account.name);
+    warnings.into_iter().map(labelled).collect()
+}
