@@ -20,7 +20,8 @@ const FILES: &[(&str, &str, &str)] = files! {
         "views/audit.js", "views/findings.js",
         "views/bridges.js", "views/buckets.js", "views/connections.js", "views/consumer.js", "views/consumers.js",
         "views/dead-letters.js", "views/message.js", "views/messages.js", "views/mqtt.js", "views/objects.js",
-        "views/origins.js", "views/overview.js", "views/replicas.js", "views/scheduling.js", "views/servers.js", "views/streams.js";
+        "views/origins.js", "views/overview.js", "views/replicas.js", "views/scheduling.js", "views/servers.js",
+        "views/settings.js", "views/streams.js";
 };
 
 pub fn router() -> Router {

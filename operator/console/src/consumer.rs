@@ -52,6 +52,7 @@ impl Consumer {
             },
             "scheduling": scheduling(&info),
             "deliveryRate": info.delivery_rate,
+            "effective": crate::settings::effective(config),
             "config": format!("{config:#}"),
         }))
     }

@@ -75,6 +75,7 @@ pub async fn detail(session: &Session, name: &Name) -> Result<Value, Failure> {
     Ok(json!({
         // As text, since JavaScript would round large numbers.
         "config": format!("{:#}", info.config.json()),
+        "effective": crate::settings::effective(info.config.json()),
         "stream": stream(info),
         "consumers": consumers.finish("consumers"),
     }))

@@ -23,6 +23,7 @@ mod routes;
 mod search;
 mod servers;
 mod session;
+mod settings;
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,6 +1,7 @@
 // The console's HTTP API, and the token that it requires.
 
 /**
+ * @typedef {{key: string, value: string, policy: ?string}} EffectiveSetting
  * @typedef {{severity: "critical" | "warning", check: string, object: string, account?: string, stream?: string,
  *   consumer?: string, title: string, evidence: string, remedy: string, runbook: string}} Finding
  * @typedef {{name: string, isCurrent: boolean, isOffline: boolean, lag: number}} Follower
@@ -23,7 +24,7 @@
  * @typedef {{deliverSubject: ?string, deliverPolicy: string, ackPolicy: string, ackWait: ?number, backoff: number[],
  *   maxDeliver: ?number, maxAckPending: ?number, pauseUntil: ?string}} Settings Durations are in nanoseconds.
  * @typedef {{consumer: Consumer, ackFloor: Position, delivered: Position, waitingPulls: number, isBound: boolean,
- *   filters: string[], settings: Settings, scheduling: ?Scheduling, config: string,
+ *   filters: string[], settings: Settings, scheduling: ?Scheduling, effective: EffectiveSetting[], config: string,
  *   deliveryRate: ?{max_deliveries?: string, max_deliveries_per_tenant?: string}}} ConsumerDetail
  * @typedef {{msgs: number, bytes: number}} Traffic
  * @typedef {{id: string, name: string, cluster: ?string, version: string, weirVersion: ?string, started: string,
@@ -64,7 +65,7 @@
  * @property {{rows: Finding[]}} server-findings
  * @property {Listing<Stream>} streams
  * @property {Listing<Consumer>} consumers
- * @property {{stream: Stream, config: string, consumers: Omit<Listing<Consumer>, "at">}} stream
+ * @property {{stream: Stream, effective: EffectiveSetting[], config: string, consumers: Omit<Listing<Consumer>, "at">}} stream
  * @property {ConsumerDetail} consumer
  * @property {Page<Message>} unacknowledged
  * @property {Page<Message>} redelivered

@@ -11,6 +11,7 @@ import { findingNotices } from "./findings.js";
 import { entry, heads } from "./message.js";
 import { replicaSummary } from "./replicas.js";
 import { keyTiles, schedulingPanel } from "./scheduling.js";
+import { effectiveSettings } from "./settings.js";
 
 /**
  * @import {ConsumerDetail} from "../api.js"
@@ -81,12 +82,14 @@ export function consumer({ account, name: stream, item: name, left }) {
   const [notices, tiles, settings, config] = [h("div", { class: "stack notices" }), h("div", { class: "tiles" }), h("div"), h("div")];
   const [rates, backlogs] = [plot("Messages per second", compact), plot("Backlog", compact)];
   const scheduling = schedulingPanel(stream, name);
+  const effective = effectiveSettings();
   const content = [
     notices,
     tiles,
     scheduling.blocked,
     h("div", { class: "columns thirds" }, card("Settings", settings), rates.element, backlogs.element),
     scheduling.settings,
+    effective.element,
     h("details", { class: "card" }, h("summary", {}, "Configuration"), config),
   ];
   const part = section(content, async () => {
@@ -107,6 +110,7 @@ export function consumer({ account, name: stream, item: name, left }) {
     patch(settings, [summary(account, found)]);
     rates.update({ Delivered: delivered.total });
     backlogs.update({ Messages: waiting });
+    effective.update(found.effective);
     patch(config, [h("pre", {}, found.config)]);
     return [];
   });

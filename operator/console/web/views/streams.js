@@ -11,6 +11,7 @@ import { messageBrowser } from "./messages.js";
 import { findingNotices, worstBadge } from "./findings.js";
 import { copiesOf, originColumns } from "./origins.js";
 import { REPLICA_COLUMNS, followerState } from "./replicas.js";
+import { effectiveSettings } from "./settings.js";
 
 /**
  * @import {Group, Stream} from "../api.js"
@@ -114,12 +115,14 @@ export function stream({ account, name, left }) {
   const group = card("Replicas", h("table", {}, replicas));
   const notices = h("div", { class: "stack notices" });
   const origins = table({ title: "Origins", columns: originColumns(account).slice(1), sortBy: "State", empty: "", pageRows: DETAIL_ROWS });
+  const effective = effectiveSettings();
   const content = [
     notices,
     tiles,
     h("div", { class: "columns" }, rates.element, group),
     origins.element,
     consumers.element,
+    effective.element,
     h("details", { class: "card" }, h("summary", {}, "Configuration"), config),
   ];
   const part = section(content, async () => {
@@ -142,6 +145,7 @@ export function stream({ account, name, left }) {
     origins.element.hidden = row.origins.length === 0;
     consumers.update(rows);
     consumers.element.hidden = rows.length === 0;
+    effective.update(found.effective);
     patch(config, [h("pre", {}, found.config)]);
     return warnings;
   });
