@@ -3,15 +3,8 @@
 //! A broker keeps a setting that an update omits, and removes one whose value is empty. nats-server and Weir 0.4.0 remove what is
 //! omitted, and store or refuse an empty value. So an update omits a setting first, and sends the empty value only if it stayed.
 
-use jetstream_api::keys::{POLICY_KEYS, POLICY_RECORD, WEIR_PREFIX};
+use jetstream_api::keys::{POLICY_KEYS, POLICY_RECORD, is_weir};
 use serde_json::Value;
-
-const ARCHIVE_PREFIX: &str = "weir.archive.";
-
-/// Whether a metadata key is one of Weir's.
-pub fn is_setting(key: &str) -> bool {
-    key.starts_with(WEIR_PREFIX) || key.starts_with(ARCHIVE_PREFIX)
-}
 
 /// The keys of the metadata whose values come from a policy.
 pub fn from_policy(metadata: &Value) -> impl Iterator<Item = &str> {
@@ -36,7 +29,7 @@ pub fn without_policy(config: &Value) -> Value {
 /// The settings that the `stored` metadata has and the `requested` one omits. A policy's cannot be removed, and do not count.
 pub fn omitted(requested: &Value, stored: &Value) -> Vec<String> {
     let keys = stored.as_object().into_iter().flat_map(|all| all.keys());
-    keys.filter(|key| is_setting(key) && requested.get(key.as_str()).is_none())
+    keys.filter(|key| is_weir(key) && requested.get(key.as_str()).is_none())
         .filter(|key| !is_from_policy(stored, key))
         .cloned()
         .collect()

@@ -1,7 +1,7 @@
 //! Weir's settings of a stream or consumer, and where each comes from.
 
-use client::settings::{from_policy, is_setting};
-use jetstream_api::keys::{APPLIED, OWNER, POLICY, POLICY_ERROR, POLICY_KEYS};
+use client::settings::from_policy;
+use jetstream_api::keys::{APPLIED, OWNER, POLICY, POLICY_ERROR, POLICY_KEYS, is_weir};
 use serde_json::{Value, json};
 
 /// The effective values. Each names its policy, or none if it is the stream's or consumer's own.
@@ -10,7 +10,7 @@ pub fn effective(config: &Value) -> Vec<Value> {
     let is_bookkeeping =
         |key: &str| key.starts_with(APPLIED) || [OWNER, POLICY, POLICY_KEYS].contains(&key);
     let all = metadata.as_object().into_iter().flatten();
-    let settings = all.filter(|(key, _)| is_setting(key) && !is_bookkeeping(key));
+    let settings = all.filter(|(key, _)| is_weir(key) && !is_bookkeeping(key));
     let rows = settings.map(|(key, value)| {
         let is_from_policy =
             key == POLICY_ERROR || from_policy(metadata).any(|it| it == key.as_str());

@@ -57,7 +57,7 @@ fn setting(text: &str) -> Result<(String, String), &'static str> {
     let pair = text.split_once('=');
     let pair = pair.filter(|(key, value)| !key.is_empty() && !value.is_empty());
     let (key, value) = pair.ok_or("expected KEY=VALUE, such as dead-letter-stream=FAILED")?;
-    let key = match client::settings::is_setting(key) {
+    let key = match jetstream_api::keys::is_weir(key) {
         true => key.to_owned(),
         false => format!("{WEIR_PREFIX}{key}"),
     };

@@ -261,7 +261,7 @@ impl FakeBroker {
             config["metadata"][&key] = stored["metadata"][&key].clone();
         }
         let metadata = config["metadata"].as_object_mut().expect("an object");
-        metadata.retain(|key, value| !client::settings::is_setting(key) || *value != "");
+        metadata.retain(|key, value| !jetstream_api::keys::is_weir(key) || *value != "");
     }
 
     fn jetstream(&self, kind: &str, verb: &str, name: &str, body: &Value) -> Value {
