@@ -4,7 +4,7 @@ use kube::{CustomResource, KubeSchema, ResourceExt};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::consumer::{DeadLetter, Scheduling};
+use crate::consumer::{DeadLetter, Retry, Scheduling};
 use crate::reference::same_target;
 use crate::{AccountRef, DeletionPolicy, Policies, StreamRateLimits, SyncStatus};
 
@@ -46,8 +46,8 @@ use crate::{AccountRef, DeletionPolicy, Policies, StreamRateLimits, SyncStatus};
 #[x_kube(validation = Rule::new(same_target(".accountRef")).message(
     "accountRef is immutable: a policy cannot move between accounts; create a new Policy"
 ))]
-#[x_kube(validation = Rule::new("has(self.consumers) || (!has(self.deadLetter) && !has(self.scheduling))").message(
-    "deadLetter and scheduling are settings of consumers; set consumers, such as '*'"
+#[x_kube(validation = Rule::new("has(self.consumers) || (!has(self.deadLetter) && !has(self.retry) && !has(self.scheduling))").message(
+    "deadLetter, retry and scheduling are settings of consumers; set consumers, such as '*'"
 ))]
 #[x_kube(validation = Rule::new(
     "!has(self.consumers) || (!has(self.rateLimits) && !has(self.acceptDeadLettersFrom) && !has(self.archive) && !self.denyPurge)"
@@ -74,6 +74,9 @@ pub struct PolicySpec {
     /// For consumers: copy messages that reach the delivery limit, or that a client terminates, to another stream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dead_letter: Option<DeadLetter>,
+    /// For consumers: delay the redelivery after a NAK that names no delay, exponentially and with jitter.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry: Option<Retry>,
     /// For consumers: order by key, fairness between tenants, priorities and delivery rates. What is immutable in a
     /// Consumer applies only to new consumers.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -13,8 +13,9 @@ use crate::policies::differences;
 use crate::validate::{ARCHIVE_AFTER, policy_settings};
 
 /// The fields that a Policy shares with a Stream or a Consumer.
-const SHARED_FIELDS: [&str; 4] = [
+const SHARED_FIELDS: [&str; 5] = [
     "deadLetter",
+    "retry",
     "scheduling",
     "rateLimits",
     "acceptDeadLettersFrom",

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api::consumer::Retry;
 use api::{PolicySpec, Resource};
 use jetstream_api::keys::{DEAD_LETTER_STREAM, DEAD_LETTERS_FROM, DENY_DELETE, DENY_PURGE};
 use jetstream_api::policy::Policy;
@@ -53,6 +54,9 @@ pub(crate) fn settings(spec: &PolicySpec) -> BTreeMap<String, String> {
         settings.insert(key.to_owned(), value.to_owned());
     };
     for (key, value) in spec.scheduling.clone().unwrap_or_default().to_metadata() {
+        set(&key, value.as_str().unwrap_or_default());
+    }
+    for (key, value) in spec.retry.iter().flat_map(Retry::to_metadata) {
         set(&key, value.as_str().unwrap_or_default());
     }
     if let Some(dead_letter) = &spec.dead_letter {

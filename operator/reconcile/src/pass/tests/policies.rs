@@ -103,3 +103,14 @@ fn a_renamed_resource_takes_the_policy_over_without_a_gap() {
     assert_eq!(actions(&report), [(Kind::Policy, Action::Adopted)]);
     assert_eq!(stored(&world)["owner"], "Policy/shop/new@here");
 }
+
+#[test]
+fn retry_delays_become_go_durations() {
+    let world = World::new();
+    world.pass(&resources(&[(
+        "shop/p",
+        "consumers: '*', retry: {min: 1s, max: 1d}",
+    )]));
+    let settings = json!({"weir.dev/retry-min": "1s", "weir.dev/retry-max": "24h0m0s"});
+    assert_eq!(stored(&world)["settings"], settings);
+}
