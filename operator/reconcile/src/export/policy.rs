@@ -102,7 +102,7 @@ mod tests {
             namespace: None,
             domain: None,
         };
-        let of_consumers = json!({"weir.dev/dead-letter-stream": "F", "weir.dev/fair-by": "2", DENY_DELETE: "true"});
+        let of_consumers = json!({"weir.dev/dead-letter-stream": "F", "weir.dev/dead-letter-expired": "true", "weir.dev/fair-by": "2", DENY_DELETE: "true"});
         let of_streams = json!({"weir.dev/max-bytes-per-second": "1024", ARCHIVE_AFTER: "1d", DENY_PURGE: "true"});
         for (consumers, mut settings) in [("*", of_consumers), ("", of_streams)] {
             settings["weir.dev/newer"] = json!("1");

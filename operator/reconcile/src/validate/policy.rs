@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use api::consumer::Retry;
 use api::{PolicySpec, Resource};
-use jetstream_api::keys::{DEAD_LETTER_STREAM, DEAD_LETTERS_FROM, DENY_DELETE, DENY_PURGE};
+use jetstream_api::keys::{
+    DEAD_LETTER_EXPIRED, DEAD_LETTER_STREAM, DEAD_LETTERS_FROM, DENY_DELETE, DENY_PURGE,
+};
 use jetstream_api::policy::Policy;
 
 use super::{Invalid, invalid, stream_rates};
@@ -61,6 +63,9 @@ pub(crate) fn settings(spec: &PolicySpec) -> BTreeMap<String, String> {
     }
     if let Some(dead_letter) = &spec.dead_letter {
         set(DEAD_LETTER_STREAM, &dead_letter.stream);
+        if dead_letter.expired {
+            set(DEAD_LETTER_EXPIRED, "true");
+        }
     }
     for (key, rate) in stream_rates(spec.rate_limits) {
         set(key, &rate);
