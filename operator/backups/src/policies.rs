@@ -45,13 +45,8 @@ pub(crate) async fn read(
     all
 }
 
-/// Creates the policies that the account lacks, and returns warnings. `adapt` changes their owners as it does in metadata.
-pub(crate) async fn restore(
-    account: &Account,
-    policies: &[Policy],
-    adapt: impl Fn(&mut Value),
-) -> Vec<String> {
-    let mut policies = policies.to_vec();
+/// Lets `adapt` change the owners of policies, as it does in metadata.
+pub(crate) fn adapt_owners(policies: &mut [Policy], adapt: impl Fn(&mut Value)) {
     for policy in policies.iter_mut().filter(|it| !it.owner.is_empty()) {
         let mut metadata = json!({OWNER: policy.owner});
         adapt(&mut metadata);
@@ -60,7 +55,11 @@ pub(crate) async fn restore(
             .unwrap_or_default()
             .clone_into(&mut policy.owner);
     }
-    let warnings = account.api.add_policies(&policies).await;
+}
+
+/// Creates or completes the account's policies, and returns warnings.
+pub(crate) async fn restore(account: &Account, policies: &[Policy]) -> Vec<String> {
+    let warnings = account.api.add_policies(policies).await;
     let warnings =
         warnings.unwrap_or_else(|error| vec![format!("its policies were not restored: {error:#}")]);
     let labelled = |warning| format!("account {}: {warning}", account.name);

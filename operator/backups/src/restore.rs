@@ -147,6 +147,10 @@ impl<'a> Restore<'a> {
         let unsaved: Vec<_> = unsaved.map(|step| (step.account, &step.stream)).collect();
         let saved = self.safety.save(self.repository, &unsaved).await;
         saved.with_context(|| self.unchanged())?;
+        for (account, saved) in &mut self.policies {
+            policies::adapt_owners(saved, &adapt);
+            account.api.prepare_policies(saved).await;
+        }
         let (mut errors, mut left_out) = (Vec::new(), Vec::new());
         let interruption = &self.repository.interruption;
         let _deferral = interruption.defer().await;
@@ -173,9 +177,8 @@ impl<'a> Restore<'a> {
             }
         }
         if errors.is_empty() {
-            // Policies come last, because they may forbid the deletion of a stream that is replaced.
             for (account, saved) in &self.policies {
-                let warnings = policies::restore(account, saved, &adapt).await;
+                let warnings = policies::restore(account, saved).await;
                 self.done.warnings.extend(warnings);
             }
             for (account, name) in &self.marked {

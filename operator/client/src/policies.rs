@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use jetstream_api::keys::{DENY_DELETE, DENY_PURGE};
 use jetstream_api::policy::Policy;
 use serde_json::{Value, json};
 
@@ -22,10 +23,18 @@ pub fn delete_request(name: &str) -> String {
 }
 
 /// Whether two policies have the same effect, whoever manages them.
-pub fn is_equivalent(one: &Policy, other: &Policy) -> bool {
+fn is_equivalent(one: &Policy, other: &Policy) -> bool {
     one.streams == other.streams
         && one.consumers == other.consumers
         && one.settings == other.settings
+}
+
+/// The policy without its ban on deletion and purging.
+fn unprotected(policy: &Policy) -> Policy {
+    let mut policy = policy.clone();
+    policy.settings.remove(DENY_DELETE);
+    policy.settings.remove(DENY_PURGE);
+    policy
 }
 
 impl Endpoint {
@@ -52,8 +61,16 @@ impl Endpoint {
         self.act(&put_request(&policy.name), &json!(policy)).await
     }
 
-    /// Creates the policies that the account lacks, and changes none that it has. Returns a warning for each one that is not in
-    /// effect afterwards.
+    /// Creates the policies that the account lacks before streams arrive, because those follow the policies of their new place.
+    /// They do not forbid deletion yet, since an unfinished copy may have to go. [`Self::add_policies`] completes them, and
+    /// reports any failure.
+    pub async fn prepare_policies(&self, policies: &[Policy]) {
+        let policies = Vec::from_iter(policies.iter().map(unprotected));
+        self.add_policies(&policies).await.ok();
+    }
+
+    /// Creates the policies that the account lacks, and adds their protection to those that lack only that. Returns a warning for
+    /// each one that is not in effect afterwards.
     pub async fn add_policies(&self, policies: &[Policy]) -> Result<Vec<String>> {
         if policies.is_empty() {
             return Ok(Vec::new());
@@ -66,10 +83,10 @@ impl Endpoint {
             let name = &policy.name;
             match existing.iter().find(|it| it.name == *name) {
                 Some(found) if is_equivalent(found, policy) => {}
-                Some(_) => warnings.push(format!(
-                    "policy {name} exists with other settings, and is left as it is"
-                )),
-                None => {
+                Some(found) if !is_equivalent(found, &unprotected(policy)) => warnings.push(
+                    format!("policy {name} exists with other settings, and is left as it is"),
+                ),
+                _ => {
                     if let Err(error) = self.put_policy(policy).await {
                         warnings.push(format!("cannot create policy {name}: {error:#}"));
                     }

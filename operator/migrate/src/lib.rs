@@ -71,6 +71,8 @@ impl Migration {
             let started = live::start(self, &step.name, &plan.link).await;
             started.with_context(|| format!("cannot mirror {}", step.name))?;
         }
+        let policies = self.source.policies().await?.unwrap_or_default();
+        self.target.prepare_policies(&policies).await;
         let mut gaps = Vec::new();
         let failed = |step: &Step| format!("cut-over of {} failed", step.name);
         let mut unfinished = Vec::new();
@@ -104,25 +106,14 @@ impl Migration {
                 );
             }
         }
-        gaps.extend(self.carry_policies().await?);
+        let added = self.target.add_policies(&policies).await;
+        gaps.extend(added.context("all streams are cut over, but the account's policies are not")?);
         ensure!(
             gaps.is_empty(),
             "all streams are cut over, but {}",
             gaps.join("; ")
         );
         Ok(())
-    }
-
-    /// Gives the target the source's policies, and describes those that are not in effect there. This comes last, because a
-    /// policy may forbid the deletion of an unfinished copy.
-    async fn carry_policies(&self) -> Result<Vec<String>> {
-        let carried = async {
-            let policies = self.source.policies().await?.unwrap_or_default();
-            self.target.add_policies(&policies).await
-        };
-        carried
-            .await
-            .context("all streams are cut over, but the account's policies are not")
     }
 
     /// Returns the streams that are not cut over to the source, and deletes their copies.
