@@ -48,8 +48,8 @@ pub struct Put {
     /// Name of their consumers, in which * matches any characters. Default: the policy applies to the streams themselves.
     #[arg(long, value_name = "PATTERN")]
     consumers: Option<String>,
-    /// A metadata key and its value, such as dead-letter-stream=FAILED. The prefix weir.dev/ is optional. Can be repeated.
-    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting, required = true)]
+    /// A metadata key and its value, such as dead-letter-stream=FAILED. The prefix weir.dev/ is optional. Can be repeated. A policy without settings exempts what it matches from more general ones.
+    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting)]
     settings: Vec<(String, String)>,
 }
 
