@@ -1,13 +1,13 @@
 //! A stream's configuration at each step of its move, and the state that is kept in its metadata.
 //!
 //! The source is *fenced*: it gets an unused subject, and its own are noted in the same update. The target's copy is marked
-//! with its [`Phase`]. The update to `Promoted` is the commit point. The last update removes the mark, because an application
-//! can create an existing stream only with an identical configuration.
+//! with its [`Phase`]. The update to `Promoted` is the commit point. Weir keeps the mark whatever its clients declare, so
+//! later runs recognize the stream.
 
 use client::{Document, StreamInfo, forget_server_metadata, is_local};
 use serde_json::{Value, json};
 
-const PHASE_KEY: &str = "weir.dev/migration";
+pub const PHASE_KEY: &str = "weir.dev/migration";
 const SUBJECTS_KEY: &str = "weir.dev/migration-subjects";
 const FENCE_PREFIX: &str = "_WEIR_MIGRATED";
 const START_KEYS: [&str; 2] = ["opt_start_seq", "opt_start_time"];
@@ -22,7 +22,7 @@ pub enum Phase {
     Staged,
     /// Takes publishes; consumers and retention are still to be set.
     Promoted,
-    /// Only a sealed stream is marked so, as its source cannot be fenced. Release 0.1.0 marked every stream.
+    /// Has its final configuration.
     Done,
 }
 
@@ -59,8 +59,20 @@ pub fn subjects(config: &Value) -> impl Iterator<Item = &str> {
     list.filter_map(Value::as_str)
 }
 
+/// On Weir, the note outlives an update that gives the stream its subjects back, so the subjects count too.
 pub fn is_fenced(source: &StreamInfo) -> bool {
+    has_fence_notes(source) && source.subjects().all(|it| it.starts_with(FENCE_PREFIX))
+}
+
+pub fn has_fence_notes(source: &StreamInfo) -> bool {
     source.config.metadata.contains_key(SUBJECTS_KEY)
+}
+
+/// Weir removes its keys only if a request gives them an empty value, which nats-server would store.
+pub fn with_empty_fence_notes(source: &StreamInfo) -> Value {
+    let mut config = unfenced(source);
+    config["metadata"][SUBJECTS_KEY] = "".into();
+    config
 }
 
 /// The source's configuration from before it was fenced.
@@ -68,7 +80,9 @@ pub fn unfenced(source: &StreamInfo) -> Value {
     let mut config = as_requested(source);
     let noted = config["metadata"][SUBJECTS_KEY].as_str();
     if let Some(Ok(subjects)) = noted.map(serde_json::from_str) {
-        config["subjects"] = subjects;
+        if is_fenced(source) {
+            config["subjects"] = subjects;
+        }
         remove(&mut config["metadata"], &[SUBJECTS_KEY]);
     }
     config
@@ -106,9 +120,6 @@ fn without_subjects(mut config: Value) -> Value {
 pub fn target(source: &StreamInfo, phase: Phase, replicas: Option<u32>) -> Value {
     let mut config = unfenced(source);
     config["metadata"][PHASE_KEY] = phase.text().into();
-    if phase == Phase::Done && !source.config.sealed {
-        unmark(&mut config);
-    }
     forget_server_metadata(&mut config);
     // It names the source's clusters and tags.
     remove(&mut config, &["placement"]);
@@ -125,12 +136,6 @@ pub fn target(source: &StreamInfo, phase: Phase, replicas: Option<u32>) -> Value
     match phase {
         Phase::Staged => without_subjects(config),
         _ => config,
-    }
-}
-
-pub fn unmark(config: &mut Value) {
-    if let Some(metadata) = config.get_mut("metadata") {
-        remove(metadata, &[PHASE_KEY]);
     }
 }
 
@@ -244,8 +249,16 @@ mod tests {
     }
 
     #[test]
-    fn the_final_configuration_is_the_original() {
-        let original = json!({"name": "S", "subjects": ["a"], "sources": [
+    fn a_source_that_has_its_subjects_again_is_not_fenced() {
+        let mut source = stream(fenced(&stream(json!({"name": "S", "subjects": ["a"]}))));
+        source.config.edit(|it| it["subjects"] = json!(["a", "b"]));
+        assert!(!is_fenced(&source));
+        assert_eq!(unfenced(&source)["subjects"], json!(["a", "b"]));
+    }
+
+    #[test]
+    fn the_final_configuration_is_the_original_with_the_mark() {
+        let mut original = json!({"name": "S", "subjects": ["a"], "sources": [
             {"name": "A", "opt_start_time": "2020-01-01T00:00:00Z"},
             {"name": "B", "external": {"api": "$JS.hub.API"}},
         ]});
@@ -257,6 +270,7 @@ mod tests {
         };
         assert_eq!((changed.origin, changed.start_seq), ("A", 8));
         copy.config.edit(|it| changed.revert(it));
+        original["metadata"] = json!({"weir.dev/migration": "done"});
         assert_eq!(*copy.config.json(), original);
     }
 

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::config::{self, Phase};
 use crate::outcome::{OutcomeUnknown, outcome_unknown, unknown_unless_refused};
-use crate::plan::{Method, Step, is_cut_over};
+use crate::plan::{Method, Step, has_taken_over, is_cut_over};
 use crate::{Migration, backup, consumers, derived, duplicates, live, repeats, verify};
 
 /// How long a fenced stream's last sequence must stand still: publishes that it had accepted may still be stored.
@@ -192,6 +192,12 @@ pub async fn finish(migration: &Migration, name: &str) -> Result<()> {
         if let Some(sources) = copy.config.json().get("sources") {
             config["sources"] = sources.clone();
         }
+        target.update_stream(name, &config).await?;
+        if original.config.sealed {
+            return Ok(());
+        }
+        // Weir keeps a mark that is omitted. nats-server drops it, and must: it would refuse the applications' creates.
+        config::remove(&mut config["metadata"], &[config::PHASE_KEY]);
         target.update_stream(name, &config).await
     };
     finished.await.context(UNFINISHED)
@@ -232,21 +238,24 @@ async fn delete_copy(migration: &Migration, name: &str) -> Result<bool> {
 
 /// Gives the source its subjects back and resumes its consumers. A mirror stays, for the next attempt.
 async fn roll_back(migration: &Migration, name: &str) -> Result<()> {
-    let original = migration.source.stream(name).await?;
-    if config::is_fenced(&original) {
-        migration
-            .source
-            .update_stream(name, &config::unfenced(&original))
-            .await?;
+    let source = &migration.source;
+    let original = source.stream(name).await?;
+    if config::has_fence_notes(&original) {
+        let unfenced = config::unfenced(&original);
+        source.update_stream(name, &unfenced).await?;
+        if config::has_fence_notes(&source.stream(name).await?) {
+            let emptied = config::with_empty_fence_notes(&original);
+            source.update_stream(name, &emptied).await?;
+        }
     }
-    consumers::resume(&migration.source, name).await
+    consumers::resume(source, name).await
 }
 
 /// False if the stream is cut over, and so left as it is.
 pub async fn undo(migration: &Migration, name: &str) -> Result<bool> {
     let original = migration.source.stream(name).await?;
     let copy = migration.target.find_stream(name).await?;
-    if copy.is_some_and(|copy| is_cut_over(&original, &copy)) {
+    if copy.is_some_and(|copy| is_cut_over(&original, &copy) || has_taken_over(&copy)) {
         return Ok(false);
     }
     // First, so that it cannot be promoted once the source has its subjects again.

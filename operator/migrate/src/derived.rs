@@ -10,7 +10,7 @@ use jetstream_api::config::Retention;
 use serde_json::Value;
 
 use crate::Migration;
-use crate::config::{self, ChangedStart, Phase};
+use crate::config::{self, ChangedStart};
 use crate::plan::Step;
 
 /// How long a stream may take to source the rest of its fenced origins.
@@ -161,7 +161,7 @@ pub async fn gaps(migration: &Migration, name: &str) -> Result<Vec<String>> {
     Ok(gaps)
 }
 
-/// Removes what the migration has added to the configuration of a finished stream. Returns the origins whose start
+/// Removes the start sequences that the migration has given to a finished stream. Returns the origins whose start
 /// sequence has to stay, because the stream would source their messages again without it.
 pub async fn revert_config(migration: &Migration, name: &str) -> Result<Vec<String>> {
     let Migration { source, target, .. } = migration;
@@ -170,9 +170,6 @@ pub async fn revert_config(migration: &Migration, name: &str) -> Result<Vec<Stri
     let mut kept = Vec::new();
     if copy.config.sealed {
         return Ok(kept);
-    }
-    if Phase::of(&copy) == Some(Phase::Done) {
-        config::unmark(&mut config);
     }
     for start in config::changed_starts(&original, &copy) {
         match reaches_start(target, name, &start).await? {

@@ -220,13 +220,44 @@ fn blocked(reason: impl Into<String>, remedy: impl Into<String>) -> Method {
     }
 }
 
-/// Whether the target has taken over. Applications that update the stream afterwards may remove its mark.
+/// Whether the target has taken over from this source. A copy on nats-server has no mark in the end.
 pub fn is_cut_over(source: &StreamInfo, copy: &StreamInfo) -> bool {
     let takes_no_publishes = config::is_fenced(source) || source.config.sealed;
+    // A client can remove the note of the fence from a stream that has no subjects to lose.
+    let needs_no_fence = source.subjects().next().is_none() && has_taken_over(copy);
     match Phase::of(copy) {
         Some(Phase::Mirroring | Phase::Staged) => false,
-        Some(Phase::Promoted | Phase::Done) => takes_no_publishes,
+        Some(Phase::Promoted | Phase::Done) => takes_no_publishes || needs_no_fence,
         None => config::is_fenced(source),
+    }
+}
+
+/// Whether a cut-over has put the stream to use, whatever has become of its source since.
+pub fn has_taken_over(copy: &StreamInfo) -> bool {
+    matches!(Phase::of(copy), Some(Phase::Promoted | Phase::Done)) && !config::is_fenced(copy)
+}
+
+/// Explains a stream of the target that is in the way. It may hold the only copy of its messages.
+fn occupied(copy: &StreamInfo) -> Method {
+    let name = copy.name();
+    if config::is_fenced(copy) {
+        blocked(
+            "the target's stream is the source of an earlier migration",
+            "check --from and --to; to go back, follow \"The way back\" in the migration guide",
+        )
+    } else if has_taken_over(copy) {
+        blocked(
+            "a cut-over has put the target's stream to use, but the source's takes publishes too",
+            format!(
+                "keep both, as each may hold messages that the other lacks: stop the source's clients, compare, \
+                 and pass --skip {name}"
+            ),
+        )
+    } else {
+        blocked(
+            "the target has another stream of this name, which may be in use",
+            format!("keep it, and pass --skip {name} or migrate into another account"),
+        )
     }
 }
 
@@ -244,12 +275,7 @@ fn method(stream: &StreamInfo, survey: &Survey, choices: &Choices, earlier: &[St
         }
         (Some(copy), Some(Phase::Promoted)) if is_cut_over(stream, copy) => return Method::Finish,
         (Some(copy), _) if is_cut_over(stream, copy) => return Method::Done,
-        (Some(_), _) => {
-            return blocked(
-                "the target has another stream of this name",
-                format!("delete that one, or pass --skip {name}"),
-            );
-        }
+        (Some(copy), _) => return occupied(copy),
     }
     if let Some(obstacle) = obstacle(stream, survey, choices, earlier) {
         return obstacle;
@@ -461,7 +487,7 @@ fn why_consumer_not_live(
 /// A note for a moved stream whose configuration still has additions of the migration.
 fn leftovers(stream: &StreamInfo, survey: &Survey) -> Option<String> {
     let copy = survey.target.stream(stream.name())?;
-    let differs = Phase::of(copy).is_some() || !config::changed_starts(stream, copy).is_empty();
+    let differs = !config::changed_starts(stream, copy).is_empty();
     (differs && !copy.config.sealed)
         .then(|| "its configuration differs from the original: run with --cut-over".to_owned())
 }

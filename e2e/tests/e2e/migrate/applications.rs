@@ -245,7 +245,7 @@ async fn a_copy_that_moves_after_its_interest_origin_reports_the_gap() {
 }
 
 #[tokio::test]
-async fn another_run_removes_the_mark_of_release_0_1() {
+async fn marks_of_a_migration_do_not_stop_declarations() {
     let application = Application::with("limits-mirror-limits");
     let pair = application.on_source(1).await;
     pair.migrate(&["--cut-over"]).await.unwrap();

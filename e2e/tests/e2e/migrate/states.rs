@@ -76,7 +76,7 @@ async fn any_state_is_migrated_equal() {
         pair.migrate(&flags).await.unwrap();
         for (mut before, mut after) in before.into_iter().zip(describe_all(&pair.new).await) {
             for state in [&mut before, &mut after] {
-                // A sealed stream keeps the mark of the migration, and a live move restarts consumers.
+                // A stream keeps the mark of the migration, and a live move restarts consumers.
                 state["config"]["metadata"].take();
                 for consumer in state["consumers"]
                     .as_array_mut()

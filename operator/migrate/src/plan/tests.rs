@@ -192,6 +192,29 @@ fn the_targets_own_streams_are_left_alone() {
 }
 
 #[test]
+fn no_remedy_deletes_a_stream_of_the_target() {
+    let source = stream("S", json!({}));
+    for (config, expected) in [
+        (source.config.json().clone(), "another stream"),
+        (config::fenced(&source), "an earlier migration"),
+        (config::target(&source, Phase::Promoted, None), "keep both"),
+        (config::target(&source, Phase::Done, None), "keep both"),
+    ] {
+        let survey = survey(vec![source.clone()], vec![copy(config)]);
+        let text = plan(&survey, &Choices::default()).unwrap().to_string();
+        assert!(text.contains(expected), "{text}");
+        assert!(!text.contains("delete"), "{text}");
+    }
+}
+
+#[test]
+fn a_redeclared_source_without_subjects_stays_cut_over() {
+    let source = stream("S", json!({"subjects": [], "sources": [{"name": "A"}]}));
+    let moved = copy(config::target(&source, Phase::Done, None));
+    assert_eq!(by_default(&survey(vec![source], vec![moved])), "S:Done");
+}
+
+#[test]
 fn a_run_continues_from_the_state_on_the_servers() {
     let mut source = stream("S", json!({}));
     source.config = config::fenced(&source).into();
