@@ -1,6 +1,7 @@
 //! `weir migrate` from a broker to a broker or a cluster, and backups of nats-server 2.10 to 2.14.
 
 mod applications;
+mod old_address;
 mod states;
 
 use async_nats::{Client, jetstream};
@@ -426,7 +427,8 @@ async fn without_a_link_streams_move_by_backup_on_request() {
             info(&pair.new, "QUEUE").await["config"]["subjects"],
             json!(["queue"])
         );
-        assert!(pair.old.request("queue", "x".into()).await.is_err());
+        let fenced = info(&pair.old, "QUEUE").await["config"]["subjects"].take();
+        assert_eq!(fenced, json!(["_WEIR_MIGRATED.QUEUE"]));
     }
 }
 
@@ -451,6 +453,7 @@ async fn a_failed_or_interrupted_cut_over_leaves_the_stream_to_the_source() {
         "{failure}"
     );
     assert_eq!(info(&pair.old, "S").await["config"], original);
+    assert_eq!(api(&pair.old, "INFO", Value::Null).await["streams"], 1);
     assert_eq!(next_message(&pair.old, "S").await.payload, "4");
 
     let mut fenced = original.clone();

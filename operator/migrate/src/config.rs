@@ -9,6 +9,8 @@ use serde_json::{Value, json};
 
 pub const PHASE_KEY: &str = "weir.dev/migration";
 const SUBJECTS_KEY: &str = "weir.dev/migration-subjects";
+/// Notes that the source served direct gets before its cut-over.
+const DIRECT_KEY: &str = "weir.dev/migration-direct";
 const FENCE_PREFIX: &str = "_WEIR_MIGRATED";
 const START_KEYS: [&str; 2] = ["opt_start_seq", "opt_start_time"];
 /// The server's default, which a mirror does not get.
@@ -72,6 +74,7 @@ pub fn has_fence_notes(source: &StreamInfo) -> bool {
 pub fn with_empty_fence_notes(source: &StreamInfo) -> Value {
     let mut config = unfenced(source);
     config["metadata"][SUBJECTS_KEY] = "".into();
+    config["metadata"][DIRECT_KEY] = "".into();
     config
 }
 
@@ -83,7 +86,10 @@ pub fn unfenced(source: &StreamInfo) -> Value {
         if is_fenced(source) {
             config["subjects"] = subjects;
         }
-        remove(&mut config["metadata"], &[SUBJECTS_KEY]);
+        if source.config.metadata.contains_key(DIRECT_KEY) {
+            config["allow_direct"] = true.into();
+        }
+        remove(&mut config["metadata"], &[SUBJECTS_KEY, DIRECT_KEY]);
     }
     config
 }
@@ -93,6 +99,14 @@ pub fn fenced(source: &StreamInfo) -> Value {
     let noted = Value::from_iter(subjects(&config)).to_string();
     config["metadata"][SUBJECTS_KEY] = noted.into();
     without_subjects(config)
+}
+
+/// For a fenced source whose values are outdated from now on.
+pub fn without_direct_gets(source: &StreamInfo) -> Value {
+    let mut config = fenced(source);
+    config["allow_direct"] = false.into();
+    config["metadata"][DIRECT_KEY] = "true".into();
+    config
 }
 
 /// Takes back the settings that a server adds, and refuses in a request beside the others. It adds them again.
@@ -246,6 +260,16 @@ mod tests {
         assert_eq!(Phase::of(&copy), Some(Phase::Staged));
         copy.config.edit(|it| it["subjects"] = json!(["a"]));
         assert_eq!(Phase::of(&copy), None);
+    }
+
+    #[test]
+    fn direct_gets_end_on_the_source_alone() {
+        let original =
+            json!({"name": "S", "subjects": ["a"], "allow_direct": true, "metadata": {}});
+        let closed = stream(without_direct_gets(&stream(original.clone())));
+        assert!(is_fenced(&closed) && !closed.config.allow_direct);
+        assert_eq!(unfenced(&closed), original);
+        assert_eq!(target(&closed, Phase::Done, None)["allow_direct"], true);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Moves a stream's subjects and consumers to the target, or back if that has not happened yet.
 //!
-//! The source is fenced before the target gets the subjects, so no message is stored by both. A failure before the target's
-//! promotion gives the subjects back to the source. After it, the only way is forward.
+//! The source is fenced, and a placeholder holds its subjects, before the target gets them, so no message is stored by both.
+//! A failure before the target's promotion gives the subjects back to the source. After it, the only way is forward.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -15,7 +15,9 @@ use serde_json::Value;
 use crate::config::{self, Phase};
 use crate::outcome::{OutcomeUnknown, outcome_unknown, unknown_unless_refused};
 use crate::plan::{Method, Step, has_taken_over, is_cut_over};
-use crate::{Migration, backup, consumers, derived, duplicates, live, repeats, verify};
+use crate::{
+    Migration, backup, consumers, derived, duplicates, live, placeholder, repeats, verify,
+};
 
 /// How long a fenced stream's last sequence must stand still: publishes that it had accepted may still be stored.
 const QUIET: Duration = Duration::from_millis(100);
@@ -33,7 +35,8 @@ pub async fn run(migration: &Migration, step: &Step, chunk_bytes: usize) -> Resu
             None
         }
         Method::Finish => return attach(migration, name).await.map(|()| Vec::new()),
-        Method::Done | Method::NeedsLink | Method::Blocked { .. } => return Ok(Vec::new()),
+        Method::Done => return close_source(migration, name).await.map(|()| Vec::new()),
+        Method::NeedsLink | Method::Blocked { .. } => return Ok(Vec::new()),
     };
     let last_seq = match switch(migration, step, verified_seq, chunk_bytes).await {
         Ok(last_seq) => last_seq,
@@ -69,7 +72,11 @@ async fn switch(
     chunk_bytes: usize,
 ) -> Result<u64> {
     let name = &step.name;
-    consumers::pause(&migration.source, name).await?;
+    let source = &migration.source;
+    placeholder::prepare(source, &source.stream(name).await?).await?;
+    // On the way back, the target has that of the first move.
+    placeholder::remove(&migration.target, name).await?;
+    consumers::pause(source, name).await?;
     if verified_seq.is_some() {
         repeats::check(migration, name).await?;
     }
@@ -128,6 +135,9 @@ async fn by_backup(
     if original.config.retention == Retention::WorkQueue {
         derived::await_acknowledgements(migration, step).await?;
     }
+    if !is_staged {
+        placeholder::hold(&migration.source, original).await?;
+    }
     let config = target_config(migration, original, phase).await?;
     let (before, copy) = backup::transfer(migration, original, &config, chunk_bytes).await?;
     let verified = async {
@@ -156,6 +166,8 @@ async fn by_backup(
 
 async fn promote(migration: &Migration, original: &StreamInfo) -> Result<()> {
     let name = original.name();
+    // Not earlier: from now on publishers wait for their timeout, instead of getting "no responders".
+    placeholder::hold(&migration.source, original).await?;
     let now = migration.source.stream(name).await?;
     let is_unchanged = now.state.last_seq == original.state.last_seq || now.grows_by_itself();
     ensure!(
@@ -169,9 +181,25 @@ async fn promote(migration: &Migration, original: &StreamInfo) -> Result<()> {
     updated.map(drop).map_err(unknown_unless_refused)
 }
 
+/// Ends what the API can end on the source of a promoted stream: declarations and direct gets.
+async fn close_source(migration: &Migration, name: &str) -> Result<()> {
+    let source = &migration.source;
+    let original = source.stream(name).await?;
+    if !config::is_fenced(&original) || original.config.sealed {
+        return Ok(());
+    }
+    placeholder::hold(source, &original).await?;
+    if original.config.allow_direct {
+        let config = config::without_direct_gets(&original);
+        source.update_stream(name, &config).await?;
+    }
+    Ok(())
+}
+
 /// Gives the promoted stream its consumers, and verifies that it follows its origins.
 async fn attach(migration: &Migration, name: &str) -> Result<()> {
     let attached = async {
+        close_source(migration, name).await?;
         if let Some(warning) = duplicates::warning(&migration.source.stream(name).await?) {
             say(name, warning);
         }
@@ -239,6 +267,7 @@ async fn delete_copy(migration: &Migration, name: &str) -> Result<bool> {
 /// Gives the source its subjects back and resumes its consumers. A mirror stays, for the next attempt.
 async fn roll_back(migration: &Migration, name: &str) -> Result<()> {
     let source = &migration.source;
+    placeholder::remove(source, name).await?;
     let original = source.stream(name).await?;
     if config::has_fence_notes(&original) {
         let unfenced = config::unfenced(&original);

@@ -2,10 +2,10 @@
 //!
 //! `plan` decides how each stream moves, and `config` what its configuration is at each step; neither does I/O. `live` and
 //! `backup` copy a stream, `verify` compares the copy, and `cutover` switches over or undoes that. `derived` has
-//! the additional steps for streams that mirror or source others.
+//! the additional steps for streams that mirror or source others. `placeholder` keeps clients from reopening the source.
 //!
 //! All state is in the metadata of the streams (see `config`), so any run can continue where another stopped. No request to
-//! the source deletes a stream, a message or one of the user's consumers. Start at [`Migration`].
+//! the source deletes a message, or one of the user's streams or durable consumers. Start at [`Migration`].
 
 mod backup;
 mod config;
@@ -16,6 +16,7 @@ mod duplicates;
 mod live;
 mod outcome;
 mod payload;
+mod placeholder;
 mod plan;
 mod reader;
 pub mod redrive;

@@ -9,8 +9,8 @@ use jetstream_api::keys;
 
 use crate::config::{self, Phase};
 use crate::consumers::PAUSE_VERSION;
-use crate::duplicates;
 use crate::survey::{Link, Survey};
+use crate::{duplicates, placeholder};
 
 /// The first version with stream metadata, where the state of a migration is kept.
 const SOURCE_VERSION_MIN: (u32, u32) = (2, 10);
@@ -149,6 +149,7 @@ pub fn plan(survey: &Survey, choices: &Choices) -> Result<Plan> {
         (choices.streams.is_empty() || is_in(&choices.streams)) && !is_in(&choices.skipped)
     };
     let chosen = source.streams.iter().filter(is_chosen);
+    let chosen = chosen.filter(|stream| !placeholder::is_placeholder(stream));
     let (mqtt, mut waiting): (Vec<&StreamInfo>, Vec<&StreamInfo>) =
         chosen.partition(|stream| stream.name().starts_with(MQTT_PREFIX));
     waiting.sort_by_key(|stream| stream.name());
@@ -341,7 +342,8 @@ fn obstacle(
                 .subjects()
                 .any(|its| subject::overlaps(own.as_bytes(), its.as_bytes()))
         };
-        other.name() != name && config::subjects(&original).any(is_taken)
+        let is_own = other.name() == name || other.name() == placeholder::name_of(name);
+        !is_own && config::subjects(&original).any(is_taken)
     };
     if let Some(other) = survey.target.streams.iter().find(overlaps) {
         return Some(blocked(
@@ -513,7 +515,7 @@ fn notes(stream: &StreamInfo, method: &Method, survey: &Survey) -> Vec<String> {
     let is_owner = |key: &String| key == keys::OWNER || key.starts_with("io.nats.nack");
     note(
         stream.config.metadata.keys().any(is_owner),
-        "an operator manages it: stop that first, or it will give the subjects back to the source",
+        "an operator manages it: stop that first, or it will keep trying to give the subjects back to the source",
     );
     note(
         stream

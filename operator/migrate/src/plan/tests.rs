@@ -215,6 +215,14 @@ fn a_redeclared_source_without_subjects_stays_cut_over() {
 }
 
 #[test]
+fn a_placeholder_neither_moves_nor_blocks_the_way_back() {
+    let held = stream(&placeholder::name_of("S"), json!({"subjects": ["S"]}));
+    let back = survey(vec![stream("S", json!({}))], vec![held.clone()]);
+    assert_eq!(by_default(&back), "S:Live");
+    assert_eq!(by_default(&survey(vec![held], vec![])), "");
+}
+
+#[test]
 fn a_run_continues_from_the_state_on_the_servers() {
     let mut source = stream("S", json!({}));
     source.config = config::fenced(&source).into();
