@@ -48,6 +48,15 @@ impl Endpoint {
         Ok(Endpoint { role, client, api })
     }
 
+    /// The same connection, for the API under another prefix.
+    pub fn with_api(&self, api: &str) -> Endpoint {
+        Endpoint {
+            role: self.role,
+            client: self.client.clone(),
+            api: api.to_owned(),
+        }
+    }
+
     /// Major and minor version of the server.
     pub fn version(&self) -> (u32, u32) {
         let version = self.client.server_info().version;

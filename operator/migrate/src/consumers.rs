@@ -27,8 +27,27 @@ pub async fn moving(endpoint: &Endpoint, stream: &str) -> Result<Vec<ConsumerInf
 /// Ordered consumers and watchers are recreated by their clients, and those of mirrors and sources by the server.
 fn moves(consumer: &ConsumerInfo) -> bool {
     let config = &consumer.config;
-    let is_internal = config.is_copying() || config.ack_policy == AckPolicy::FlowControl;
-    !is_internal && (config.is_durable() || config.json()["ack_policy"] != "none")
+    !is_internal(consumer) && (config.is_durable() || config.json()["ack_policy"] != "none")
+}
+
+fn is_internal(consumer: &ConsumerInfo) -> bool {
+    consumer.config.is_copying() || consumer.config.ack_policy == AckPolicy::FlowControl
+}
+
+/// Deletes the ordered consumers and watchers of a redirected stream, which would never get another message. Their clients
+/// recreate them on the target.
+pub async fn end_watchers(source: &Endpoint, stream: &str) -> Result<()> {
+    for consumer in source.consumers(stream).await? {
+        if moves(&consumer) || is_internal(&consumer) {
+            continue;
+        }
+        let name = &consumer.name;
+        let call = format!("CONSUMER.DELETE.{stream}.{name}");
+        let deleted = source.act(&call, &Value::Null).await;
+        unless(codes::CONSUMER_NOT_FOUND, deleted)?;
+        say(stream, format_args!("ended watcher {name} on the source"));
+    }
+    Ok(())
 }
 
 fn is_held(consumer: &ConsumerInfo) -> bool {

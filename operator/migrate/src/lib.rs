@@ -2,7 +2,8 @@
 //!
 //! `plan` decides how each stream moves, and `config` what its configuration is at each step; neither does I/O. `live` and
 //! `backup` copy a stream, `verify` compares the copy, and `cutover` switches over or undoes that. `derived` has
-//! the additional steps for streams that mirror or source others. `placeholder` keeps clients from reopening the source.
+//! the additional steps for streams that mirror or source others. `placeholder` keeps clients from reopening the source,
+//! and `redirect` leads them to the target.
 //!
 //! All state is in the metadata of the streams (see `config`), so any run can continue where another stopped. No request to
 //! the source deletes a message, or one of the user's streams or durable consumers. Start at [`Migration`].
@@ -19,6 +20,7 @@ mod payload;
 mod placeholder;
 mod plan;
 mod reader;
+mod redirect;
 pub mod redrive;
 mod repeats;
 mod survey;
@@ -28,10 +30,10 @@ use anyhow::{Context as _, Result, ensure};
 use client::Endpoint;
 use client::progress::say;
 
-pub use plan::{Choices, Plan};
+pub use plan::{Choices, MissingMappings, Plan};
 
 use plan::{Method, Step};
-use survey::Survey;
+use survey::{Link, Survey};
 
 /// The domain under which the target reaches a source that has none of its own, through a subject mapping.
 const MAPPED_DOMAIN: &str = "old";
@@ -94,6 +96,14 @@ impl Migration {
             }
         }
         for step in &plan.steps {
+            if step.is_redirected()
+                && let Link::Up { api } = &plan.link
+            {
+                // The mappings do not cover this prefix, so it still reaches the source.
+                let source = self.source.with_api(api);
+                let ended = consumers::end_watchers(&source, &step.name).await;
+                ended.with_context(|| failed(step))?;
+            }
             let forgotten = consumers::forget_pauses(&self.target, &step.name).await;
             forgotten.with_context(|| failed(step))?;
             let reverted = derived::revert_config(self, &step.name).await;

@@ -1,5 +1,6 @@
 //! Decides how each stream moves, and in which order.
 
+mod mappings;
 mod text;
 
 use anyhow::{Result, bail, ensure};
@@ -9,8 +10,11 @@ use jetstream_api::keys;
 
 use crate::config::{self, Phase};
 use crate::consumers::PAUSE_VERSION;
+use crate::redirect::Redirect;
 use crate::survey::{Link, Survey};
 use crate::{duplicates, placeholder};
+
+pub use mappings::MissingMappings;
 
 /// The first version with stream metadata, where the state of a migration is kept.
 const SOURCE_VERSION_MIN: (u32, u32) = (2, 10);
@@ -67,9 +71,15 @@ pub(crate) struct Step {
     pub dependants: Vec<String>,
     /// With interest retention, it would remove messages until its dependants have moved.
     is_interest: bool,
+    redirect: Option<Redirect>,
 }
 
 impl Step {
+    /// Whether no client of the source reaches the source's stream any more.
+    pub fn is_redirected(&self) -> bool {
+        matches!(self.redirect, Some(Redirect::Stopped | Redirect::Forwarded))
+    }
+
     /// Whether its cut-over cannot be finished before that of `other`.
     pub fn awaits(&self, other: &Step) -> bool {
         self.is_interest && self.dependants.contains(&other.name)
@@ -191,13 +201,10 @@ pub fn plan(survey: &Survey, choices: &Choices) -> Result<Plan> {
             name: stream.name().to_owned(),
             dependants: dependants.iter().map(|it| it.name().to_owned()).collect(),
             is_interest,
+            redirect: source.redirects.get(stream.name()).copied(),
             state: stream.state.clone(),
             consumers: source.consumers_of(stream).len(),
-            notes: match method {
-                Method::Live | Method::Backup(_) => notes(stream, &method, survey),
-                Method::Done => Vec::from_iter(leftovers(stream, survey)),
-                _ => Vec::new(),
-            },
+            notes: notes(stream, &method, survey),
             method,
         });
     }
@@ -274,11 +281,14 @@ fn method(stream: &StreamInfo, survey: &Survey, choices: &Choices, earlier: &[St
                 "check --from and --to, and the accounts of both users",
             );
         }
-        (Some(copy), Some(Phase::Promoted)) if is_cut_over(stream, copy) => return Method::Finish,
+        (Some(copy), Some(Phase::Promoted)) if is_cut_over(stream, copy) => {
+            return misdirected(name, survey).unwrap_or(Method::Finish);
+        }
         (Some(copy), _) if is_cut_over(stream, copy) => return Method::Done,
         (Some(copy), _) => return occupied(copy),
     }
-    if let Some(obstacle) = obstacle(stream, survey, choices, earlier) {
+    let obstacle = misdirected(name, survey).or_else(|| obstacle(stream, survey, choices, earlier));
+    if let Some(obstacle) = obstacle {
         return obstacle;
     }
     let is_mirrored = phase == Some(Phase::Mirroring);
@@ -308,6 +318,18 @@ fn method(stream: &StreamInfo, survey: &Survey, choices: &Choices, earlier: &[St
             format!("upgrade the source, or drain the stream and pass --skip {name}"),
         ),
     }
+}
+
+/// A move must not begin or continue while its own requests would reach the wrong side.
+fn misdirected(name: &str, survey: &Survey) -> Option<Method> {
+    let sides = [("source", &survey.source), ("target", &survey.target)];
+    let (side, _) = sides
+        .into_iter()
+        .find(|(_, system)| system.redirects.contains_key(name))?;
+    Some(blocked(
+        format!("the {side} maps its requests to another system"),
+        format!("remove the mappings for {name} from the {side}"),
+    ))
 }
 
 /// What keeps a stream from moving in any way.
@@ -486,6 +508,28 @@ fn why_consumer_not_live(
     }
 }
 
+fn notes(stream: &StreamInfo, method: &Method, survey: &Survey) -> Vec<String> {
+    match method {
+        Method::Live | Method::Backup(_) => notes_before(stream, method, survey),
+        Method::Done => notes_when_done(stream, survey),
+        _ => Vec::new(),
+    }
+}
+
+fn notes_when_done(stream: &StreamInfo, survey: &Survey) -> Vec<String> {
+    let clients = match survey.source.redirects.get(stream.name()) {
+        None => "clients of the source can still read outdated messages: add the mappings",
+        Some(Redirect::Incomplete) => "the source lacks some of its mappings",
+        Some(Redirect::Stopped) => {
+            "mappings verified: clients of the source get errors, as the link or the target's mappings are missing"
+        }
+        Some(Redirect::Forwarded) => "mappings verified: clients of the source reach the target",
+    };
+    let mut notes = vec![clients.to_owned()];
+    notes.extend(leftovers(stream, survey));
+    notes
+}
+
 /// A note for a moved stream whose configuration still has additions of the migration.
 fn leftovers(stream: &StreamInfo, survey: &Survey) -> Option<String> {
     let copy = survey.target.stream(stream.name())?;
@@ -495,7 +539,7 @@ fn leftovers(stream: &StreamInfo, survey: &Survey) -> Option<String> {
 }
 
 /// What the user should know before the cut-over.
-fn notes(stream: &StreamInfo, method: &Method, survey: &Survey) -> Vec<String> {
+fn notes_before(stream: &StreamInfo, method: &Method, survey: &Survey) -> Vec<String> {
     let mut notes = Vec::new();
     let mut note = |applies: bool, text: &str| notes.extend(applies.then(|| text.to_owned()));
     note(
@@ -504,7 +548,7 @@ fn notes(stream: &StreamInfo, method: &Method, survey: &Survey) -> Vec<String> {
     );
     note(
         stream.name().starts_with("KV_") || stream.name().starts_with("OBJ_"),
-        "its clients must reconnect to the target at the cut-over",
+        "after the cut-over, its clients need the target's address or the mappings that are printed then",
     );
     let is_active = |consumer: &ConsumerInfo| consumer.num_waiting > 0 || consumer.push_bound;
     note(

@@ -10,7 +10,8 @@ use jetstream_api::config::Retention;
 use jetstream_api::timestamp::Timestamp;
 use serde_json::Value;
 
-use crate::{MAPPED_DOMAIN, Migration, consumers};
+use crate::redirect::{self, Redirect};
+use crate::{MAPPED_DOMAIN, Migration, consumers, placeholder};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The most messages of one filter that are searched for a superseded value. A longer backlog is assumed to have one.
@@ -41,6 +42,8 @@ pub struct System {
     pub streams: Vec<StreamInfo>,
     /// The consumers that move, by stream.
     pub consumers: BTreeMap<String, Vec<ConsumerInfo>>,
+    /// The streams whose requests this system maps to another. Their consumers cannot be listed.
+    pub redirects: BTreeMap<String, Redirect>,
     /// Only of the source; see [`stuck_consumers`].
     pub stuck: BTreeSet<(String, String)>,
     /// Only of the source: the streams and names of the consumers for which [`may_have_exhausted`] holds.
@@ -62,9 +65,14 @@ impl System {
         let account: AccountInfo = endpoint.call("INFO", &Value::Null).await?;
         let streams: Vec<StreamInfo> = endpoint.list("STREAM.LIST", "streams").await?;
         let mut consumers = BTreeMap::new();
-        for stream in streams.iter().filter(|it| it.state.consumer_count > 0) {
+        let mut redirects = BTreeMap::new();
+        for stream in streams.iter().filter(|it| !placeholder::is_placeholder(it)) {
             let name = stream.name();
-            consumers.insert(name.to_owned(), consumers::moving(endpoint, name).await?);
+            if let Some(redirect) = redirect::check(endpoint, name).await? {
+                redirects.insert(name.to_owned(), redirect);
+            } else if stream.state.consumer_count > 0 {
+                consumers.insert(name.to_owned(), consumers::moving(endpoint, name).await?);
+            }
         }
         // A standalone server with leafnode remotes gives its own name as that of its cluster.
         let server = endpoint.client.server_info();
@@ -74,6 +82,7 @@ impl System {
             is_clustered: server.cluster.is_some_and(|it| it != server.server_name),
             streams,
             consumers,
+            redirects,
             ..System::default()
         })
     }
@@ -81,10 +90,18 @@ impl System {
 
 impl Survey {
     pub async fn take(migration: &Migration) -> Result<Survey> {
-        let (mut source, target) = tokio::try_join!(
+        let (mut source, mut target) = tokio::try_join!(
             System::read(&migration.source),
             System::read(&migration.target)
         )?;
+        // On the way back, the target may still have the mappings of a stream that it has deleted.
+        for name in source.streams.iter().map(StreamInfo::name) {
+            if target.stream(name).is_none()
+                && let Some(redirect) = redirect::check(&migration.target, name).await?
+            {
+                target.redirects.insert(name.to_owned(), redirect);
+            }
+        }
         source.exhausted = exhausted_consumers(&migration.source, &source).await?;
         source.stuck = stuck_consumers(&migration.source, &source).await?;
         source.reading_last_values = reading_last_values(migration, &source).await?;

@@ -3,7 +3,7 @@
 use anyhow::bail;
 use clap::Args;
 use client::{Endpoint, Flags, Side};
-use migrate::{Choices, Migration};
+use migrate::{Choices, Migration, MissingMappings};
 use serde_json::json;
 
 use crate::output::{print, record, report};
@@ -92,6 +92,9 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
         );
     }
     print(format!("{plan}\n"))?;
+    if !options.cut_over {
+        print_mappings(&plan.missing_mappings())?;
+    }
     if options.plan {
         return plan.check_unblocked();
     }
@@ -108,8 +111,20 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
             bail!("interrupted; a stream may take no publishes until you run again with --cut-over or --undo");
         }
     }
-    report(
-        "Cut-over complete. Connect the clients to the target.\n",
-        json!({"stage": "cut_over"}),
-    )
+    let missing = plan.missing_mappings_after_cut_over();
+    print_mappings(&missing)?;
+    let text = match missing.is_empty() {
+        true => {
+            "Cut-over complete, and the mappings are verified. Move the clients to the target.\n"
+        }
+        false => {
+            "Cut-over complete. Add the mappings, run this command again to verify them, and move the clients to the target.\n"
+        }
+    };
+    report(text, json!({"stage": "cut_over"}))
+}
+
+fn print_mappings(missing: &MissingMappings) -> anyhow::Result<()> {
+    record(json!({"missing_mappings": missing.summary()}));
+    print(missing.to_string())
 }

@@ -2,9 +2,10 @@
 
 use async_nats::jetstream::{self, kv};
 use e2e::upgrade::{api, try_api};
+use e2e::{Broker, Setup, until};
 use serde_json::{Value, json};
 
-use super::{Pair, info};
+use super::{Pair, info, next_message};
 
 /// A stream `S`, and a bucket `locks` whose key `k` is `old`.
 async fn with_stream_and_bucket() -> (Pair, kv::Store) {
@@ -45,6 +46,59 @@ async fn no_declaration_reopens_the_source() {
         let output = pair.migrate(flags).await.unwrap();
         assert_eq!(output.matches("  done  ").count(), 2, "{output}");
     }
+}
+
+/// Adds the mappings that `output` prints under `heading`.
+fn add_mappings(setup: &mut Setup, output: &str, heading: &str) {
+    let (_, rest) = output.split_once(heading).unwrap();
+    let (_, rest) = rest.split_once("mappings {").unwrap();
+    let (lines, _) = rest.split_once("\n  }").unwrap();
+    if !setup.extra.contains("mappings {") {
+        setup.extra += "mappings { }\n";
+    }
+    let block = format!("mappings {{{lines}\n");
+    setup.extra = setup.extra.replace("mappings {", &block);
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn the_printed_mappings_stop_reads_and_then_lead_to_the_target() {
+    let (mut pair, _) = with_stream_and_bucket().await;
+    let printed = pair.migrate(&["--cut-over"]).await.unwrap();
+    pair.new.request("$KV.locks.k", "new".into()).await.unwrap();
+    let mut setup = pair.source.stop().await;
+    add_mappings(&mut setup, &printed, "On the source:");
+    pair.source = Broker::start(setup).await;
+    let old = pair.source.client().await;
+    info(&old, "KV_locks").await;
+    let context = jetstream::new(old.clone());
+    let bucket = context.get_key_value("locks").await.unwrap();
+    assert!(bucket.get("k").await.is_err());
+    let output = pair.migrate(&["--plan"]).await.unwrap();
+    assert_eq!(output.matches("get errors").count(), 2, "{output}");
+
+    pair.target.stop(0).await;
+    add_mappings(pair.target.setup_mut(0), &printed, "On the target:");
+    pair.target.restart(0).await;
+    until("the target responds over the link", async || {
+        try_api(&old, "CONSUMER.INFO.S.c", &Value::Null).await
+    })
+    .await;
+    assert_eq!(bucket.get("k").await.unwrap().unwrap(), "new");
+    assert_eq!(bucket.put("k", "newer".into()).await.unwrap(), 3);
+    assert_eq!(next_message(&old, "S").await.payload, "4");
+
+    let watcher = json!({"stream_name": "S", "config": {"ack_policy": "none", "inactive_threshold": 600_000_000_000u64}});
+    let create = "$JS.old.API.CONSUMER.CREATE.S.watcher";
+    let request = old.request(create, watcher.to_string().into());
+    request.await.unwrap();
+    let output = pair.migrate(&["--cut-over"]).await.unwrap();
+    assert_eq!(output.matches("reach the target").count(), 2, "{output}");
+    assert!(output.contains("ended watcher watcher"), "{output}");
+    let kept = info(&old, "S").await["state"].take();
+    assert_eq!(kept["consumer_count"], 1);
+    assert_eq!(kept["messages"], 10);
+    assert_eq!(info(&old, "KV_locks").await["state"]["last_seq"], 1);
 }
 
 #[tokio::test]

@@ -223,6 +223,40 @@ fn a_placeholder_neither_moves_nor_blocks_the_way_back() {
 }
 
 #[test]
+fn mappings_are_printed_after_the_cut_over_until_all_apply() {
+    let mut source = stream("S", json!({}));
+    source.config = config::fenced(&source).into();
+    let moved = copy(config::target(&source, Phase::Done, None));
+    let mut survey = survey(vec![source], vec![moved]);
+    let is_missing = |survey: &Survey| {
+        let plan = plan(survey, &Choices::default()).unwrap();
+        !plan.missing_mappings().is_empty()
+    };
+    assert!(is_missing(&survey));
+    for (redirect, expected) in [
+        (Redirect::Incomplete, true),
+        (Redirect::Stopped, false),
+        (Redirect::Forwarded, false),
+    ] {
+        survey.source.redirects.insert("S".to_owned(), redirect);
+        assert_eq!(is_missing(&survey), expected);
+    }
+}
+
+#[test]
+fn mappings_on_either_side_block_a_move() {
+    for is_on_source in [true, false] {
+        let mut survey = survey(vec![stream("S", json!({}))], vec![]);
+        let side = match is_on_source {
+            true => &mut survey.source,
+            false => &mut survey.target,
+        };
+        side.redirects.insert("S".to_owned(), Redirect::Forwarded);
+        assert_eq!(by_default(&survey), "S:Blocked");
+    }
+}
+
+#[test]
 fn a_run_continues_from_the_state_on_the_servers() {
     let mut source = stream("S", json!({}));
     source.config = config::fenced(&source).into();
