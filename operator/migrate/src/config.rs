@@ -122,10 +122,15 @@ fn as_requested(source: &StreamInfo) -> Value {
     config
 }
 
+/// The subject of a stream that is to store nothing.
+pub fn unused_subject(name: &str) -> String {
+    format!("{FENCE_PREFIX}.{name}")
+}
+
 fn without_subjects(mut config: Value) -> Value {
     if subjects(&config).next().is_some() {
         let name = config["name"].as_str().unwrap_or_default();
-        config["subjects"] = json!([format!("{FENCE_PREFIX}.{name}")]);
+        config["subjects"] = json!([unused_subject(name)]);
     }
     config
 }

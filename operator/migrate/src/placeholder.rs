@@ -4,14 +4,12 @@
 //! sealed stream holds them. Unlike a seal on the stream itself, it can be removed again.
 
 use anyhow::{Context as _, Result};
-use client::{Endpoint, StreamInfo, unless};
+use client::{Endpoint, StreamInfo, codes, unless};
 use serde_json::{Value, json};
 
 use crate::config;
 
 const PREFIX: &str = "_WEIR_MOVED_";
-/// The error of an account that demands `max_bytes`.
-const MAX_BYTES_REQUIRED: u64 = 10113;
 
 pub fn name_of(stream: &str) -> String {
     format!("{PREFIX}{stream}")
@@ -24,7 +22,9 @@ pub fn is_placeholder(stream: &StreamInfo) -> bool {
 /// Creates the placeholder without the subjects, so that an account's limits refuse it before publishes stop.
 pub async fn prepare(source: &Endpoint, original: &StreamInfo) -> Result<()> {
     let name = name_of(original.name());
-    if !is_needed(original) || source.find_stream(&name).await?.is_some() {
+    // A stream with a subject such as `>` leaves none unused until it is fenced.
+    let overlaps = original.captures(&config::unused_subject(&name));
+    if !is_needed(original) || overlaps || source.find_stream(&name).await?.is_some() {
         return Ok(());
     }
     let created = create(source, &name, idle_config(original)).await;
@@ -35,7 +35,7 @@ pub async fn prepare(source: &Endpoint, original: &StreamInfo) -> Result<()> {
 
 async fn create(source: &Endpoint, name: &str, mut config: Value) -> Result<()> {
     let call = format!("STREAM.CREATE.{name}");
-    if unless(MAX_BYTES_REQUIRED, source.act(&call, &config).await)?.is_none() {
+    if unless(codes::MAX_BYTES_REQUIRED, source.act(&call, &config).await)?.is_none() {
         config["max_bytes"] = 1.into();
         source.act(&call, &config).await?;
     }
@@ -57,7 +57,7 @@ pub async fn hold(source: &Endpoint, original: &StreamInfo) -> Result<()> {
         return Ok(());
     }
     let mut config = placeholder.config.json().clone();
-    config["subjects"] = config::unfenced(original)["subjects"].take();
+    config["subjects"] = held_subjects(original).into();
     config["sealed"] = true.into();
     // A seal implies these, and a repeated request without them would be refused.
     config["deny_delete"] = true.into();
@@ -74,6 +74,19 @@ pub async fn remove(endpoint: &Endpoint, name: &str) -> Result<()> {
     }
 }
 
+/// A filter that covers the fenced stream's own subject cannot be held. Any other subject in it blocks a declaration too.
+fn held_subjects(original: &StreamInfo) -> Vec<String> {
+    let own = config::unfenced(original);
+    let held = config::subjects(&own).map(|filter| {
+        let fence = config::unused_subject(original.name());
+        match subject::matches(filter.as_bytes(), fence.as_bytes()) {
+            true => config::unused_subject(&name_of(original.name())),
+            false => filter.to_owned(),
+        }
+    });
+    held.collect()
+}
+
 fn is_needed(original: &StreamInfo) -> bool {
     let config = config::unfenced(original);
     !original.config.sealed && config::subjects(&config).next().is_some()
@@ -87,7 +100,7 @@ fn idle_config(original: &StreamInfo) -> Value {
     let mut config = json!({
         "name": name,
         "description": "Holds the subjects of a stream that weir migrate has moved",
-        "subjects": [name],
+        "subjects": [config::unused_subject(&name)],
         "no_ack": !is_bucket,
         "max_consumers": 1,
     });
@@ -98,4 +111,23 @@ fn idle_config(original: &StreamInfo) -> Value {
         }
     }
     config
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn held_subjects_overlap_with_the_original_but_not_with_the_fence() {
+        for filter in ["a", "a.>", "*", "*.*", "*.>", ">"] {
+            let mut stream = StreamInfo {
+                config: json!({"name": "S", "subjects": [filter]}).into(),
+                ..StreamInfo::default()
+            };
+            stream.config = config::fenced(&stream).into();
+            let held = held_subjects(&stream).remove(0);
+            assert!(subject::overlaps(held.as_bytes(), filter.as_bytes()));
+            assert!(!subject::overlaps(held.as_bytes(), b"_WEIR_MIGRATED.S"));
+        }
+    }
 }
