@@ -10,6 +10,7 @@ use anyhow::Result;
 use async_nats::{HeaderMap, Request};
 use client::{Endpoint, StreamInfo};
 use futures::{FutureExt as _, StreamExt as _};
+use tokio::task::coop::unconstrained;
 
 /// For each kind of subject: its prefix, and the one under which it crosses a link.
 const API: (&str, &str) = ("$JS.API", "$JS.moved.API");
@@ -121,7 +122,9 @@ async fn are_mapped(endpoint: &Endpoint, name: &str, routes: &[Route]) -> Result
     // A server handles a connection in order, so the probes have arrived when it responds.
     endpoint.find_stream(name).await?;
     Ok(destinations.iter_mut().all(|destination| {
-        let mut arrived = std::iter::from_fn(|| destination.next().now_or_never().flatten());
+        // Clients' requests arrive there too, and must not use up the task's budget before the probe is read.
+        let mut arrived =
+            std::iter::from_fn(|| unconstrained(destination.next()).now_or_never()?);
         arrived.any(|message| message.reply.as_deref() == Some(inbox.as_str()))
     }))
 }

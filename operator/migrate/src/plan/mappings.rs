@@ -33,13 +33,18 @@ impl MissingMappings {
         self.0.is_empty()
     }
 
-    /// For programs: the destination of each subject, by side.
+    /// For programs: the destination of each subject, by side, or null.
     pub fn summary(&self) -> Value {
         let object = |mappings: &[(String, String)]| -> Map<String, Value> {
             let entries = mappings.iter().cloned();
             entries.map(|(from, to)| (from, Value::from(to))).collect()
         };
-        json!({"source": object(&self.0), "target": object(&redirect::target_mappings())})
+        match self.is_empty() {
+            true => Value::Null,
+            false => {
+                json!({"source": object(&self.0), "target": object(&redirect::target_mappings())})
+            }
+        }
     }
 }
 
