@@ -28,7 +28,9 @@ mod cache;
 mod callbacks;
 mod claims;
 mod driver;
+mod erasure;
 mod error;
+mod evacuation;
 mod group;
 mod lending;
 mod moving;
@@ -52,6 +54,7 @@ mod window;
 mod writer;
 
 pub use claims::Claim;
+pub use erasure::Erasure;
 pub use error::Error;
 pub use lending::Loan;
 pub use open::LOCK_NAME;

@@ -11,6 +11,7 @@ use parking_lot::{Condvar, Mutex};
 use super::buffer::Buffer;
 use super::cache::Cache;
 use super::driver::UNKNOWN_SYNC;
+use super::erasure::Erasures;
 use super::queue::Queue;
 use super::record::{Ending, HEADER_LEN};
 use super::recovery::{Recovered, recover};
@@ -49,6 +50,7 @@ pub(super) fn open(
         segment_size: options.segment_size_bytes as u32,
     };
     let mut recovered = recover(&mut store)?;
+    let erasures = Erasures::load(&store)?;
     settle_last_segment(&store, &mut recovered)?;
     // The spare may have been an unencrypted segment.
     if recovered.plain_to > 0 || !is_spare_unused(&store, recovered.last + 1).unwrap_or(false) {
@@ -56,7 +58,7 @@ pub(super) fn open(
     }
     let writer = start_writer(&store, &mut recovered, (options.now)())?;
     continue_last_segment(&store, &recovered)?;
-    let core = assemble(store, Arc::new(options), lock, recovered, writer);
+    let core = assemble(store, Arc::new(options), lock, recovered, writer, erasures);
     while core.maintain(&mut core.upkeep.lock())? {}
     core.publish_limits(&core.shared.lock());
     Ok(core)
@@ -174,6 +176,7 @@ fn assemble(
     lock: LockGuard,
     recovered: Recovered,
     writer: Writer,
+    erasures: Erasures,
 ) -> Core {
     let shared = Shared {
         options: options.clone(),
@@ -184,6 +187,7 @@ fn assemble(
         segments: recovered.segments,
         damage: recovered.damage,
         retire_to: recovered.plain_to,
+        evacuate_to: 0,
         queue: Queue::default(),
         cache: Cache::default(),
         stats: Stats::default(),
@@ -210,6 +214,7 @@ fn assemble(
         upkeep: Mutex::default(),
         callbacks: Default::default(),
         claims: Default::default(),
+        erasures,
         sync_turn: Mutex::default(),
         wake_commit: Condvar::new(),
         wake_write_ahead: Condvar::new(),

@@ -40,6 +40,8 @@ pub(super) struct Shared {
     /// Segments up to this one should be deleted rather than reused, because they are unencrypted or have corruption
     /// that was handled.
     pub retire_to: u32,
+    /// Segments up to this one are deleted rather than reused, because they may hold erased data.
+    pub evacuate_to: u32,
     pub queue: Queue,
     pub cache: Cache,
     pub stats: Stats,

@@ -10,6 +10,7 @@ use crate::fs::{EncryptedFs, SimFs, SimOp, read_file};
 use crate::key_file;
 
 mod disk;
+mod erasure;
 mod faults;
 mod model;
 mod pipeline;

@@ -136,7 +136,7 @@ impl Core {
             return Ok(true);
         }
         let segment = oldest.remove();
-        let is_reused = number > shared.retire_to
+        let is_reused = number > shared.retire_to.max(shared.evacuate_to)
             && (matches!(shared.spare, Spare::Missing) || shared.has_small_spare())
             && segment.size == u64::from(self.store.segment_size);
         if is_reused {

@@ -10,6 +10,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use super::buffer::Buffer;
 use super::callbacks::Callbacks;
 use super::claims::Claims;
+use super::erasure::Erasures;
 use super::group::MAX_SEGMENT;
 use super::queue::{Batch, Done, KEEP_RECORDS, Pending};
 use super::record::{self, Ending, HEADER_LEN, Kind, Seed};
@@ -38,6 +39,7 @@ pub(super) struct Core {
     pub is_full: AtomicBool,
     pub is_ahead_of_checkpoints: AtomicBool,
     pub claims: Claims,
+    pub erasures: Erasures,
     pub options: Arc<Options>,
     pub store: Store,
     /// The directory lock, which is held until the log is closed.
@@ -81,6 +83,8 @@ pub(super) struct Active {
     pub head: u32,
     /// Everything before this offset is durable.
     pub synced_to: u32,
+    /// It takes no more records, even if they would fit.
+    pub is_ended: bool,
 }
 
 /// A batch that is in a segment file.
@@ -269,11 +273,15 @@ impl Active {
             size,
             head: FIRST_RECORD,
             synced_to: FIRST_RECORD,
+            is_ended: false,
         }
     }
 
     /// Bytes left for records; there is always room for a mark behind them.
     pub(super) fn room(&self) -> u64 {
+        if self.is_ended {
+            return 0;
+        }
         let used = u64::from(self.head) + HEADER_LEN as u64;
         u64::from(self.size).saturating_sub(used)
     }
