@@ -73,6 +73,9 @@ pub trait MessageStore: Archival + Send + Sync {
     /// Disk space that the next checkpoints would free.
     fn reclaimable_bytes(&self) -> u64;
 
+    /// The number of erased messages that checkpoints have yet to overwrite or to leave out of a local segment.
+    fn pending_erasures(&self) -> u64;
+
     /// Whether there is a message with this sequence, readable or not.
     fn contains(&self, seq: u64) -> bool;
 

@@ -12,6 +12,7 @@ mod checkpoint;
 mod clock;
 mod directory;
 mod epoch;
+mod erasure;
 mod error;
 pub mod events;
 mod files;

@@ -342,6 +342,8 @@ definitions! {
         "Bytes queued for writing to the WAL.";
     WAL_GROUPS: GAUGE "weir_wal_groups" []
         "Raft groups with records in the WAL.";
+    WAL_ERASURES: GAUGE "weir_wal_erasing_streams" []
+        "Streams with an erased message that may still be on this broker's disk.";
     WAL_FULL: GAUGE "weir_wal_full" []
         "1 while the disk is full and messages are rejected, else 0.";
     WAL_DAMAGED: GAUGE "weir_wal_damaged_places" []

@@ -375,6 +375,13 @@ impl FileRecords {
         due.map(|(_, item)| item)
     }
 
+    pub(super) fn count_local_erasures(&self, index: &Index<Segment>) -> u64 {
+        let erasures = self.erasures.iter();
+        let blocks = erasures.filter_map(|erasure| position(index, erasure.segment));
+        let local = blocks.filter(|at| index.blocks[*at].data.archived.is_none());
+        local.count() as u64
+    }
+
     /// The erasures that can overwrite a record in place. The others wait until their segment is rewritten or restored
     /// from the archive.
     fn erasures_in_place(&self, index: &Index<Segment>) -> Vec<Erasure> {

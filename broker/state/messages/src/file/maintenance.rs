@@ -62,6 +62,10 @@ pub trait Maintenance: Records {
     fn pending_indexes(&self, _index: &Index<Self::Data>) -> PendingIndexes {
         PendingIndexes::default()
     }
+
+    fn pending_erasures(&self, _index: &Index<Self::Data>) -> u64 {
+        0
+    }
 }
 
 impl Maintenance for FileRecords {
@@ -113,5 +117,9 @@ impl Maintenance for FileRecords {
 
     fn pending_indexes(&self, index: &Index<Segment>) -> PendingIndexes {
         self.estimate_indexes(index)
+    }
+
+    fn pending_erasures(&self, index: &Index<Segment>) -> u64 {
+        self.count_local_erasures(index)
     }
 }

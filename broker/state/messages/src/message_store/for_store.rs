@@ -160,6 +160,10 @@ where
         self.records.reclaimable_bytes(&self.index)
     }
 
+    fn pending_erasures(&self) -> u64 {
+        self.records.pending_erasures(&self.index)
+    }
+
     fn contains(&self, seq: u64) -> bool {
         self.index.live.contains(seq)
     }

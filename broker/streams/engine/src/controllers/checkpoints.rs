@@ -1,5 +1,7 @@
-//! Decides when groups write checkpoints: to bound the write-ahead log, their own memory and restart time, and to free disk space.
+//! Decides when groups write checkpoints: to bound the write-ahead log, their own memory and restart time, to free disk space,
+//! and to remove erased messages.
 
+mod erasures;
 mod quiet;
 
 use std::collections::BTreeMap;
@@ -79,6 +81,7 @@ impl Checkpointer {
             self.free_loaded_indexes(),
             self.bound_log(),
             self.sweep(),
+            self.erase(),
             trim(&self.env)
         );
     }

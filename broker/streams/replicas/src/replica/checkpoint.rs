@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 
 use budget::{Holding, Purpose};
 use bytes::Bytes;
-use consensus::{Machine, MachineError};
+use consensus::{GroupId, Machine, MachineError};
 use messages::{Checkpoint, Rewrite};
 
 use super::directory::Sealed;
@@ -122,6 +122,7 @@ impl Replica {
 
     pub(super) fn write_checkpoint(&self, captured: Captured) -> Result<(), MachineError> {
         let (fs, directory) = (&*self.storage.fs, &self.files.directory);
+        self.storage.wal.store_erasures(GroupId(self.id()));
         let ended = archive::with_reserve(&self.storage, captured.loan_bytes, || {
             let placed = directory.make_durable(fs);
             let done = match placed.and_then(|()| directory.pages.write(fs, &captured.pages)) {

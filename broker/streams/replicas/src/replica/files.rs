@@ -136,6 +136,7 @@ impl Replica {
         let files = env.clone();
         // Delete on a blocking thread, because a large stream has thousands of files.
         let delete = move || {
+            files.wal.store_erasures(group);
             let directory = Directory::new(&files.options.store_dir, group);
             directory.delete(&*files.fs).map_err(MachineError::new)
         };

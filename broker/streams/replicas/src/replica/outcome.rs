@@ -85,6 +85,9 @@ impl Observer for Outcome<'_> {
             && !no_erase
         {
             super::archive::note_erasure(self.replica, seq..=seq);
+            if effects.contains(&Effect::Answered(Ok(Answer::MsgDeleted))) {
+                self.replica.note_erasure();
+            }
         }
         if let Action::PublishBatch(batch) = &command.action
             && let Some(last) = batch.last()

@@ -515,10 +515,18 @@ impl SnapshotWriter for Writer {
             .ok_or_else(|| MachineError::new("snapshot is truncated: stream state is missing"))?;
 
         let applied = self.replica.read(StreamMachine::applied_index);
+        let may_have_erased = complete.summary.erased_until > applied;
+        if may_have_erased {
+            self.replica.note_erasure();
+            let group = consensus::GroupId(self.replica.id());
+            self.replica.storage.wal.store_erasures(group);
+        }
         complete.install(&self.replica, seal)?;
         // A snapshot does not say which messages were erased. Other replicas know that of the shared objects, but only
         // this one deletes its own.
-        if complete.summary.erased_until > applied {
+        if may_have_erased {
+            // A round that began before the install does not cover it.
+            self.replica.note_erasure();
             crate::replica::archive::note_unknown_erasures(&self.replica);
         }
         self.buffers.set(0);
