@@ -20,6 +20,7 @@ mod dead_letters;
 mod doctor;
 mod domains;
 mod expiry;
+mod erasure;
 mod forming;
 mod full_disk;
 mod handover;

@@ -10,6 +10,7 @@ mod dead_letters;
 mod deletion;
 mod disk_work;
 mod divergence;
+mod erasure;
 mod exclusion;
 mod file_errors;
 mod founders;
