@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 use api::consumer::{Retry, Scheduling};
 use api::{Duration, FieldDiff, Quantity};
 use jetstream_api::keys::{
-    APPLIED, BYTE_RATE, DEAD_LETTER_EXPIRED, DEAD_LETTER_STREAM, DEAD_LETTERS_FROM, LEASES, MESSAGE_RATE,
-    OWNER, SERVER_PREFIX, STALE_READS, WEIR_PREFIX,
+    APPLIED, BYTE_RATE, DEAD_LETTER_EXPIRED, DEAD_LETTER_STREAM, DEAD_LETTERS_FROM, LEASES,
+    MESSAGE_RATE, OWNER, SERVER_PREFIX, STALE_READS, WEIR_PREFIX,
 };
 use k8s_openapi::jiff::Timestamp;
 use serde_json::{Map, Value, json};

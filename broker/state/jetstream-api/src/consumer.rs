@@ -3,6 +3,6 @@
 pub mod config;
 pub mod info;
 pub mod rate;
-pub mod retry;
 pub mod redrive;
+pub mod retry;
 pub mod scheduling;

@@ -4,8 +4,8 @@ use api::consumer::{Retry, Scheduling};
 use api::{Duration, Quantity};
 use client::fields::{Change, Field, STREAM_FIELDS, Unit, default_word};
 use jetstream_api::keys::{
-    BYTE_RATE, DEAD_LETTER_EXPIRED, DEAD_LETTER_STREAM, LEASES, MESSAGE_RATE, SERVER_PREFIX, STALE_READS,
-    WEIR_PREFIX,
+    BYTE_RATE, DEAD_LETTER_EXPIRED, DEAD_LETTER_STREAM, LEASES, MESSAGE_RATE, SERVER_PREFIX,
+    STALE_READS, WEIR_PREFIX,
 };
 use serde_json::{Map, Value, json};
 

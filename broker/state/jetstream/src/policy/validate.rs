@@ -21,7 +21,7 @@ const STREAM_SETTINGS: &[&str] = &[
     keys::DEAD_LETTERS_FROM,
     keys::DENY_DELETE,
     keys::DENY_PURGE,
-    "weir.dev/leases",
+    keys::LEASES,
     "weir.archive.after",
 ];
 
