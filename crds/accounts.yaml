@@ -618,6 +618,8 @@ spec:
               observedGeneration:
                 format: int64
                 type: integer
+              ownedAssetCreated:
+                type: string
               publicKey:
                 type: string
               signingKey:
@@ -1460,6 +1462,11 @@ spec:
                 description: The `metadata.generation` that this status describes.
                 format: int64
                 type: integer
+              ownedAssetCreated:
+                description: |-
+                  Creation time of the stream or consumer that this resource owns. If a client removes the ownership mark from
+                  that one, it is adopted again, whatever the `adoptionPolicy`.
+                type: string
               publicKey:
                 description: The account's public key, which identifies it on the servers.
                 type: string

@@ -218,6 +218,8 @@ spec:
                   rule: has(self.usernameSecretRef) == has(self.passwordSecretRef)
               deadLetter:
                 properties:
+                  expired:
+                    type: boolean
                   stream:
                     maxLength: 255
                     minLength: 1
@@ -414,6 +416,20 @@ spec:
                 maximum: 5.0
                 minimum: 1.0
                 type: integer
+              retry:
+                properties:
+                  max:
+                    maxLength: 64
+                    pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                    type: string
+                  min:
+                    maxLength: 64
+                    pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                    type: string
+                required:
+                - max
+                - min
+                type: object
               sampleFrequency:
                 maximum: 100.0
                 minimum: 1.0
@@ -563,6 +579,8 @@ spec:
               rule: self.ack.policy.lowerAscii() != 'flowcontrol' || self.type == 'Push'
             - message: 'deadLetter requires ack.policy: explicit'
               rule: '!has(self.deadLetter) || self.ack.policy.lowerAscii() == ''explicit'''
+            - message: 'retry requires ack.policy: explicit'
+              rule: '!has(self.retry) || self.ack.policy.lowerAscii() == ''explicit'''
             - message: 'scheduling requires ack.policy: explicit'
               rule: '!has(self.scheduling) || self.ack.policy.lowerAscii() == ''explicit'''
             - message: 'scheduling does not allow replayPolicy: original or deliver.policy: lastPerSubject'
@@ -680,9 +698,13 @@ spec:
                 type: string
               leader:
                 type: string
+              manuallyPausedUntil:
+                type: string
               observedGeneration:
                 format: int64
                 type: integer
+              ownedAssetCreated:
+                type: string
               paused:
                 type: boolean
               pending:
@@ -989,6 +1011,11 @@ spec:
                   Copy messages that reach `ack.maxDeliver`, or that a client terminates, to another stream. Not supported by
                   nats-server.
                 properties:
+                  expired:
+                    description: |-
+                      Also make a dead letter of a message that reaches the stream's maximum age or its TTL before the consumer has
+                      finished it, delivered or not.
+                    type: boolean
                   stream:
                     description: |-
                       Name on the server of a stream in the same account. That stream must list this consumer's stream in
@@ -1111,7 +1138,9 @@ spec:
                 pattern: ^[^\s.*>/\\]+$
                 type: string
               pauseUntil:
-                description: Pause delivery until this time.
+                description: |-
+                  Pause delivery until this time. Removing it resumes delivery. A longer pause that was requested on the server is
+                  left alone.
                 format: date-time
                 type: string
               priority:
@@ -1230,6 +1259,25 @@ spec:
                 maximum: 5.0
                 minimum: 1.0
                 type: integer
+              retry:
+                description: |-
+                  Delay the redelivery after a NAK that names no delay, exponentially and with jitter. Default: redeliver at once.
+                  Not supported by nats-server.
+                properties:
+                  max:
+                    description: The longest delay, from `min` to `365d`.
+                    maxLength: 64
+                    pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                    type: string
+                  min:
+                    description: The delay after the first delivery, at least `1ms`. It doubles with each further delivery.
+                    maxLength: 64
+                    pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                    type: string
+                required:
+                - max
+                - min
+                type: object
               sampleFrequency:
                 description: Percentage of acknowledgements that are sampled for metrics.
                 maximum: 100.0
@@ -1415,6 +1463,8 @@ spec:
               rule: self.ack.policy.lowerAscii() != 'flowcontrol' || self.type == 'Push'
             - message: 'deadLetter requires ack.policy: explicit'
               rule: '!has(self.deadLetter) || self.ack.policy.lowerAscii() == ''explicit'''
+            - message: 'retry requires ack.policy: explicit'
+              rule: '!has(self.retry) || self.ack.policy.lowerAscii() == ''explicit'''
             - message: 'scheduling requires ack.policy: explicit'
               rule: '!has(self.scheduling) || self.ack.policy.lowerAscii() == ''explicit'''
             - message: 'scheduling does not allow replayPolicy: original or deliver.policy: lastPerSubject'
@@ -1562,10 +1612,18 @@ spec:
               leader:
                 description: Server that is the consumer's leader.
                 type: string
+              manuallyPausedUntil:
+                description: End of a pause that was requested on the server, not by `spec.pauseUntil`.
+                type: string
               observedGeneration:
                 description: The `metadata.generation` that this status describes.
                 format: int64
                 type: integer
+              ownedAssetCreated:
+                description: |-
+                  Creation time of the stream or consumer that this resource owns. If a client removes the ownership mark from
+                  that one, it is adopted again, whatever the `adoptionPolicy`.
+                type: string
               paused:
                 description: Whether the consumer is paused.
                 type: boolean

@@ -341,6 +341,8 @@ spec:
               observedGeneration:
                 format: int64
                 type: integer
+              ownedAssetCreated:
+                type: string
               replicaCount:
                 minimum: 0.0
                 type: integer
@@ -764,6 +766,11 @@ spec:
                 description: The `metadata.generation` that this status describes.
                 format: int64
                 type: integer
+              ownedAssetCreated:
+                description: |-
+                  Creation time of the stream or consumer that this resource owns. If a client removes the ownership mark from
+                  that one, it is adopted again, whatever the `adoptionPolicy`.
+                type: string
               replicaCount:
                 description: Number of replicas that the object store is configured with on the server.
                 minimum: 0.0

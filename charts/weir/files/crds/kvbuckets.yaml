@@ -195,6 +195,8 @@ spec:
                 maximum: 64.0
                 minimum: 1.0
                 type: integer
+              leases:
+                type: boolean
               limitMarkerTTL:
                 maxLength: 64
                 pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
@@ -471,6 +473,8 @@ spec:
               observedGeneration:
                 format: int64
                 type: integer
+              ownedAssetCreated:
+                type: string
               replicaCount:
                 minimum: 0.0
                 type: integer
@@ -738,6 +742,11 @@ spec:
                 maximum: 64.0
                 minimum: 1.0
                 type: integer
+              leases:
+                description: |-
+                  Let a write without a TTL inherit that of the value it replaces, and let a touch extend it. Requires a `history`
+                  of 1 and, except in a mirror, `limitMarkerTTL`. Default: false.
+                type: boolean
               limitMarkerTTL:
                 description: |-
                   How long a marker is kept after a value expires, at least `1s`. Also enables per-key TTLs. Cannot be removed
@@ -1092,6 +1101,11 @@ spec:
                 description: The `metadata.generation` that this status describes.
                 format: int64
                 type: integer
+              ownedAssetCreated:
+                description: |-
+                  Creation time of the stream or consumer that this resource owns. If a client removes the ownership mark from
+                  that one, it is adopted again, whatever the `adoptionPolicy`.
+                type: string
               replicaCount:
                 description: Number of replicas that the bucket is configured with on the server.
                 minimum: 0.0

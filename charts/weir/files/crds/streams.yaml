@@ -756,6 +756,8 @@ spec:
               observedGeneration:
                 format: int64
                 type: integer
+              ownedAssetCreated:
+                type: string
               replicaCount:
                 minimum: 0.0
                 type: integer
@@ -1746,6 +1748,11 @@ spec:
                 description: The `metadata.generation` that this status describes.
                 format: int64
                 type: integer
+              ownedAssetCreated:
+                description: |-
+                  Creation time of the stream or consumer that this resource owns. If a client removes the ownership mark from
+                  that one, it is adopted again, whatever the `adoptionPolicy`.
+                type: string
               replicaCount:
                 description: Number of replicas that the stream is configured with on the server.
                 minimum: 0.0

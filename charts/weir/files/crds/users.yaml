@@ -513,6 +513,8 @@ spec:
               overlapEndsAt:
                 format: date-time
                 type: string
+              ownedAssetCreated:
+                type: string
               publicKey:
                 type: string
             type: object
@@ -1144,6 +1146,11 @@ spec:
               overlapEndsAt:
                 description: When the credentials replaced by the last rotation are revoked.
                 format: date-time
+                type: string
+              ownedAssetCreated:
+                description: |-
+                  Creation time of the stream or consumer that this resource owns. If a client removes the ownership mark from
+                  that one, it is adopted again, whatever the `adoptionPolicy`.
                 type: string
               publicKey:
                 description: The user's public key.
