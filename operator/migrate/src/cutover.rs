@@ -226,7 +226,7 @@ pub async fn finish(migration: &Migration, name: &str) -> Result<()> {
         }
         // Weir keeps a mark that is omitted. nats-server drops it, and must: it would refuse the applications' creates.
         config::remove(&mut config["metadata"], &[config::PHASE_KEY]);
-        target.update_stream(name, &config).await
+        target.act(&format!("STREAM.UPDATE.{name}"), &config).await
     };
     finished.await.context(UNFINISHED)
 }
