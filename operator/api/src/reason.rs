@@ -152,7 +152,7 @@ reasons! {
         ManagementPolicy: "The server differs from the spec, and the policy only reports that."
             => "See `kubectl weir diff`.";
         Paused: "The Cluster is not reconciled, the Bridge is stopped, or the consumer was paused on the server."
-            => "Set `paused: false`.";
+            => "Set `paused: false`, or run `nats consumer resume`.";
         Suspended: "The schedule starts no backups."
             => "Set `suspend: false`.";
         WaitingForApproval: "The operator was upgraded, and the brokers keep their pods until that is approved."

@@ -60,7 +60,7 @@ fn an_update_keeps_the_marks_of_other_tools() {
 #[test]
 fn an_update_that_removes_the_mark_does_not_disown_the_resource() {
     let world = World::new();
-    let set = resources("staleReads: true", "deadLetter: {stream: A}");
+    let set = resources("replicas: 1, staleReads: true", "deadLetter: {stream: A}");
     world.pass(&set);
     for name in ["s", "s.c"] {
         let declared = world.broker.config(name);
