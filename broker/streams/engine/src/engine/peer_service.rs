@@ -4,7 +4,7 @@ use bytes::Bytes;
 use consensus::formation::{Event, Message};
 use consensus::{BoxFuture, GroupId, NodeId};
 use coordination::{exclusion, read_index};
-use replicas::peer::{Request, Rpc, UnsupportedRpc};
+use replicas::peer::{Request, Rpc, UnsupportedRpc, rpc};
 use replicas::replica::{archive, repair};
 
 use super::Engine;
@@ -147,13 +147,7 @@ impl Engine {
             Request::DescribeRequester(rpc) => {
                 rpc.reply(api::audit::client_here(env, &api.router, rpc))
             }
-            Request::IsCongested(rpc) => {
-                let backlog = match rpc.is_reply {
-                    true => env.bus.reply_backlog(&rpc.account, &rpc.subject),
-                    false => env.bus.backlog(&rpc.account, &rpc.subject),
-                };
-                rpc.reply(backlog.is_congested)
-            }
+            Request::IsCongested(rpc) => rpc.reply(self.is_congested(rpc)),
             Request::IsUplinkDown(rpc) => rpc.reply(self.uplinks.is_down(&rpc.account)),
             Request::StoreCaptured(rpc) => {
                 rpc.reply(mqtt_runtime::store_captured(registry, rpc).await)
@@ -207,5 +201,14 @@ impl Engine {
                 rpc.reply(())
             }
         })
+    }
+
+    fn is_congested(&self, rpc: &rpc::IsCongested) -> bool {
+        let bus = &self.env.bus;
+        let backlog = match rpc.is_reply {
+            true => bus.reply_backlog(&rpc.account, &rpc.subject),
+            false => bus.backlog(&rpc.account, &rpc.subject),
+        };
+        backlog.is_congested
     }
 }
