@@ -536,11 +536,11 @@ fn a_lease_from_before_a_start_is_touched_only_once_peers_confirm_the_clock() {
         let headers = format!("Nats-TTL: touch\r\nNats-Expected-Last-Subject-Sequence: {seq}\r\n");
         let mut touch = Outgoing::new("s.a", "");
         touch.headers = format!("NATS/1.0\r\n{headers}\r\n").into();
-        let refusal = site.client.request(touch, PATIENCE).await.expect("a reply");
-        let refusal = String::from_utf8_lossy(&refusal.payload);
-        assert!(refusal.contains("no peer has confirmed"), "{refusal}");
+        // A broker that starts alone leads no stream until a peer has vouched for its store.
+        assert!(site.client.request(touch, SETTLE).await.is_none());
 
         others().for_each(|node| site.cluster.start(node));
+        site.until_led().await;
         sleep(SETTLE).await;
         let mut touch = Outgoing::new("s.a", "");
         touch.headers = format!("NATS/1.0\r\n{headers}\r\n").into();
