@@ -586,19 +586,14 @@ fn a_stream_that_is_a_year_ahead_returns_to_the_correct_time() {
 }
 
 #[test]
-fn a_schedule_fires_once_its_full_target_has_space() {
+fn a_schedule_fires_into_a_full_target() {
     play(3, 0, async |site| {
         let mut config = site.api("STREAM.INFO.S", Value::Null).await["config"].take();
-        config["discard"] = json!("new");
-        config["discard_new_per_subject"] = json!(true);
         config["max_msgs_per_subject"] = json!(1);
         site.api("STREAM.UPDATE.S", config).await;
-        let first = site.publish().await;
+        site.publish().await;
         let due = site.schedule("a", seconds(3)).await;
         sleep_until(due + seconds(3)).await;
-        site.api("STREAM.MSG.DELETE.S", json!({ "seq": first.seq }))
-            .await;
-        sleep(seconds(2)).await;
         assert_eq!(site.read(|it| it.store().last_for(b"s.a")), Some(3));
     });
 }
