@@ -118,9 +118,7 @@ pub enum Action {
     Archive(archive::Change),
     /// Only advances stream time, so that messages expire on an idle stream.
     Tick,
-    /// From this command on, a schedule whose message the full stream refuses fires again.
-    RetrySchedules,
-    /// From this command on, the rules of leases in buckets apply. This includes `RetrySchedules`.
+    /// From this command on, the rules of leases in buckets apply.
     BeginLeases,
     /// The next sequences belong to the [epoch](crate::lineage) with this ID.
     BeginEpoch(u64),

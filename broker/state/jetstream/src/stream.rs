@@ -186,7 +186,6 @@ impl StreamMachine {
         // These come first, because they affect the messages that expiry and schedules store.
         match command.action {
             Action::BeginEpoch(id) => self.begin_epoch(id),
-            Action::RetrySchedules => self.begin_schedule_retries(),
             Action::BeginLeases => self.begin_lease_rules(),
             _ => {}
         }
@@ -226,7 +225,7 @@ impl StreamMachine {
             Action::ConsumerProgress(progress) => {
                 self.consumer_progress(progress, &mut changes, effects)?
             }
-            Action::Tick | Action::RetrySchedules | Action::BeginLeases => {}
+            Action::Tick | Action::BeginLeases => {}
             Action::BeginEpoch(_) => effects.push(Effect::Answered(Ok(Answer::EpochBegun))),
             Action::SetClock { .. } => effects.push(Effect::ClockSet),
             action => {

@@ -67,8 +67,6 @@ features! {
         Policies,
         /// A log entry adds a downtime to the age of messages, once peers have confirmed it.
         ConfirmedDowntime,
-        /// A log entry makes a stream retry the scheduled messages that it refuses while it is full.
-        ScheduleRetries,
         /// A log entry makes a stream inherit TTLs and accept touches.
         BucketLeases,
     }

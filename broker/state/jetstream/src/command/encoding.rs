@@ -53,7 +53,6 @@ const SET_TTLS: u8 = 22;
 const ARCHIVE: u8 = 23;
 const OBJECT_BATCH: u8 = 24;
 const COUNT_DOWNTIME: u8 = 30;
-const RETRY_SCHEDULES: u8 = 31;
 const BEGIN_LEASES: u8 = 36;
 
 const NOTE_NO_MARK: u8 = 1;
@@ -188,7 +187,6 @@ impl Action {
             Action::ConsumerProgress(_) => CONSUMER_PROGRESS,
             Action::Archive(_) => ARCHIVE,
             Action::Tick => TICK,
-            Action::RetrySchedules => RETRY_SCHEDULES,
             Action::BeginLeases => BEGIN_LEASES,
             Action::BeginEpoch(_) => BEGIN_EPOCH,
             Action::SetClock { .. } => SET_CLOCK,
@@ -251,7 +249,7 @@ fn write_action(out: &mut Writer, action: &Action) {
         Action::DeleteConsumer { name } => out.str(name),
         Action::ConsumerProgress(consumers) => out.list(consumers, write_progress),
         Action::Archive(change) => change.write(out),
-        Action::Tick | Action::RetrySchedules | Action::BeginLeases => {}
+        Action::Tick | Action::BeginLeases => {}
         Action::BeginEpoch(id) => out.u64(*id),
         Action::SetClock {
             offset_ns,
@@ -313,7 +311,6 @@ fn read_action(kind: u8, input: &mut Reader) -> Result<Action, Damaged> {
         }
         ARCHIVE => Action::Archive(Change::read(input)?),
         TICK => Action::Tick,
-        RETRY_SCHEDULES => Action::RetrySchedules,
         BEGIN_LEASES => Action::BeginLeases,
         BEGIN_EPOCH => Action::BeginEpoch(input.u64("epoch")?),
         SET_CLOCK => Action::SetClock {

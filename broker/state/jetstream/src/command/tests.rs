@@ -129,7 +129,6 @@ fn every_command_is_read_back() {
         Action::Restore(Restore::End { last_seq: 7 }),
         Action::Tick,
         Action::SetTtls(vec![(1, 5), (7, i64::MAX)]),
-        Action::RetrySchedules,
         Action::BeginLeases,
         Action::CountDowntime(Downtime {
             before_seq: 7,

@@ -14,8 +14,6 @@ use super::counter::Counter;
 pub(super) struct Ahead {
     pub(super) messages: u64,
     pub(super) bytes: u64,
-    /// The size of a stored message that the next one replaces, and whose space it may therefore take.
-    pub(super) replaced_bytes: Option<u64>,
     subjects: HashMap<Bytes, u64>,
     counters: HashMap<Bytes, Counter>,
     /// In a stream with leases, the TTL that each subject's last message passes on, in seconds.
@@ -29,14 +27,6 @@ impl Ahead {
     pub(super) fn of_batch() -> Ahead {
         Ahead {
             is_batch: true,
-            ..Ahead::default()
-        }
-    }
-
-    /// The value for a single message that replaces a stored one of this size.
-    pub(super) fn replacing(bytes: u64) -> Ahead {
-        Ahead {
-            replaced_bytes: Some(bytes),
             ..Ahead::default()
         }
     }

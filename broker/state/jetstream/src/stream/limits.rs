@@ -16,16 +16,10 @@ pub(super) fn limit(value: i64) -> Option<u64> {
 
 const MAX_MESSAGES: &str = "maximum messages exceeded";
 const MAX_BYTES: &str = "maximum bytes exceeded";
-const MAX_PER_SUBJECT: &str = "maximum messages per subject exceeded";
 
 /// Whether a publish was refused because its stream is at `max_msgs` or `max_bytes`.
 pub fn is_full_error(error: &ApiError) -> bool {
     matches!(&*error.description, MAX_MESSAGES | MAX_BYTES)
-}
-
-/// Whether a publish was refused because its stream or its subject is full.
-pub(super) fn lacks_space(error: &ApiError) -> bool {
-    is_full_error(error) || &*error.description == MAX_PER_SUBJECT
 }
 
 impl StreamMachine {
@@ -49,13 +43,9 @@ impl StreamMachine {
         let replaces = per_subject.is_some_and(|limit| stored >= limit);
         let exceeds = per_subject.is_some_and(|limit| stored + ahead.count(subject) >= limit);
         if exceeds && self.config.discard_new_per_subject && !rollup {
-            return full(MAX_PER_SUBJECT);
+            return full("maximum messages per subject exceeded");
         }
-        let mut state = self.store.state();
-        if let Some(bytes) = ahead.replaced_bytes {
-            state.messages = state.messages.saturating_sub(1);
-            state.bytes = state.bytes.saturating_sub(bytes);
-        }
+        let state = self.store.state();
         if !replaces
             && limit(self.config.max_msgs)
                 .is_some_and(|limit| state.messages + ahead.messages >= limit)

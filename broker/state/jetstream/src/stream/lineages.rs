@@ -13,8 +13,7 @@ pub(crate) const OWN_KEY: &str = ".";
 
 /// The values of [`StreamMachine::rules`]. Each includes the lower ones.
 const LEVEL_3_RULES: u64 = 1;
-const SCHEDULE_RETRY_RULES: u64 = 2;
-const LEASE_RULES: u64 = 3;
+const LEASE_RULES: u64 = 2;
 
 /// The key of an origin's lineage in the position table. The entry is dropped together with the origin's gaps.
 pub(crate) fn origin_key(source: &str) -> String {
@@ -73,16 +72,8 @@ impl StreamMachine {
             .insert(OWN_KEY.to_owned(), entry(&lineage, rules));
     }
 
-    pub(super) fn begin_schedule_retries(&mut self) {
-        self.raise_rules(SCHEDULE_RETRY_RULES);
-    }
-
     pub(super) fn begin_lease_rules(&mut self) {
-        self.raise_rules(LEASE_RULES);
-    }
-
-    fn raise_rules(&mut self, rules: u64) {
-        let own = entry(&self.own_lineage(), self.rules().max(rules));
+        let own = entry(&self.own_lineage(), LEASE_RULES);
         self.copied.insert(OWN_KEY.to_owned(), own);
     }
 
@@ -90,11 +81,6 @@ impl StreamMachine {
     /// entry, and is not carried over by moves or backups.
     pub(super) fn rules(&self) -> u64 {
         self.copied.get(OWN_KEY).map_or(0, |own| own.seq)
-    }
-
-    /// Whether the log has had an [`Action::RetrySchedules`](crate::command::Action::RetrySchedules).
-    pub fn retries_schedules(&self) -> bool {
-        self.rules() >= SCHEDULE_RETRY_RULES
     }
 
     /// Whether the log has had an [`Action::BeginLeases`](crate::command::Action::BeginLeases).

@@ -67,7 +67,6 @@ impl StreamMachine {
             | Action::ConsumerProgress(_)
             | Action::SetClock { .. }
             | Action::BeginEpoch(_)
-            | Action::RetrySchedules
             | Action::BeginLeases
             | Action::Tick => {
                 unreachable!("apply carries these out itself")

@@ -141,22 +141,10 @@ impl StreamMachine {
         changes: &mut Changes,
         effects: &mut Vec<Effect>,
     ) -> Result<PubAck, Refusal> {
-        self.publish_after(&Ahead::default(), message, origin, changes, effects)
-    }
-
-    /// Publishes a message that is validated against the stream plus the effects in `ahead`.
-    pub(super) fn publish_after(
-        &mut self,
-        ahead: &Ahead,
-        message: &Publish,
-        origin: Origin,
-        changes: &mut Changes,
-        effects: &mut Vec<Effect>,
-    ) -> Result<PubAck, Refusal> {
         if origin == Origin::Client && self.accepts_as_touch(message) {
             return self.touch(message, changes);
         }
-        match self.judge(message, origin, ahead)? {
+        match self.judge(message, origin, &Ahead::default())? {
             Err(Seen(seq)) => Ok(PubAck {
                 seq,
                 duplicate: true,

@@ -12,10 +12,8 @@ use messages::StoredMessage;
 use wire::headers::Builder;
 
 use super::StreamMachine;
-use super::ahead::Ahead;
 use super::effect::{Changes, Effect};
 use super::headers::{self, PublishHeaders};
-use super::limits::lacks_space;
 use super::publish::{Origin, Refusal};
 use crate::codec::{Damaged, Reader, Writer};
 use crate::command::{Action, DueSchedule, Publish};
@@ -31,11 +29,6 @@ const MAX_SCHEDULES: usize = 256 * 1024 * 1024;
 const MAX_SUBJECT_BYTES: usize = 64 * 1024;
 /// The maximum of schedules that one command fires. The next tick continues with the rest.
 const MAX_DUE: usize = 1000;
-/// The bounds on the delay before a schedule fires again, after the full stream has refused its message.
-const RETRY_MIN_NS: i64 = 1_000_000_000;
-const RETRY_MAX_NS: i64 = 60_000_000_000;
-/// For an `@at` schedule, that delay is the time for which it has been overdue divided by this value.
-const OVERDUE_PER_RETRY: i64 = 10;
 /// After a large forward clock step, an `@at` time within this range of the new clock is assumed to be based on that
 /// clock. Such a schedule fires without waiting for the probation period.
 const SOON_NS: RangeInclusive<i64> = 1_000_000_000..=60_000_000_000;
@@ -423,30 +416,14 @@ impl StreamMachine {
         let Some(schedule) = stored_schedule(&headers) else {
             return Ok(());
         };
-        let now_ns = self.timeline.trusted_ns();
-        let (next_ns, overdue_ns) = match schedule {
-            Schedule::At(time_ns) => (None, now_ns.saturating_sub(time_ns)),
-            schedule => (schedule.next_ns(entry.due_ns, now_ns), 0),
+        let next_ns = match schedule {
+            Schedule::At(_) => None,
+            schedule => schedule.next_ns(entry.due_ns, self.timeline.trusted_ns()),
         };
         let made = self.made_by(subject, message, &headers, next_ns)?;
-        // The last message of a schedule may take the space of the schedule itself. Otherwise a stream that is full of
-        // schedules could never store one.
-        let ahead = match next_ns {
-            None if self.retries_schedules() => Ahead::replacing(self.store.message_size(
-                message.subject.len(),
-                message.headers.len(),
-                message.payload.len(),
-            )),
-            _ => Ahead::default(),
-        };
-        match self.publish_after(&ahead, &made, Origin::Schedule, changes, effects) {
-            Err(Refusal::Rule(error)) if self.retries_schedules() && lacks_space(&error) => {
-                let delay_ns = (overdue_ns / OVERDUE_PER_RETRY).clamp(RETRY_MIN_NS, RETRY_MAX_NS);
-                self.schedules
-                    .set(subject, entry.seq, now_ns.saturating_add(delay_ns));
-                return Ok(());
-            }
-            // After any other refusal, this firing is skipped, and the schedule fires again at its next time.
+        match self.publish(&made, Origin::Schedule, changes, effects) {
+            // If the stream refuses the message, this firing is skipped, and the schedule fires again at its next
+            // time.
             Ok(_) | Err(Refusal::Rule(_)) => {}
             Err(Refusal::Store(error)) => return Err(error),
         }

@@ -13,7 +13,6 @@ use jetstream::{ApiError, Publish};
 use super::atomic::AtomicBatches;
 use super::consumers::Collected;
 use crate::bus::Outgoing;
-use crate::level::Feature;
 use crate::replica::acks::publish_reply;
 use crate::replica::batch::{PublishBatch, place};
 use crate::replica::proposals::Waiter;
@@ -179,25 +178,15 @@ impl Outbox {
         batch_ns.into_iter().chain(self.tick_due_ns).min()
     }
 
-    /// Triggers expiry if any is due. A stream that may retry its schedules, but does not yet, gets the tick that turns
-    /// this on at once.
+    /// Triggers expiry if any is due.
     pub(crate) fn tick_if_due(&mut self, replica: &Replica) {
-        let (expiry_ns, tick) = replica.query(|machine| {
-            let lacks_retries = machine.config().allow_msg_schedules
-                && machine.is_complete()
-                && !machine.retries_schedules()
-                && replica.env.level.has(Feature::ScheduleRetries);
-            match lacks_retries {
-                true => (Some(0), Action::RetrySchedules),
-                false => (machine.next_expiry_ns(), Action::Tick),
-            }
-        });
+        let expiry_ns = replica.query(|machine| machine.next_expiry_ns());
         self.tick_due_ns = expiry_ns.map(|expiry_ns| {
             let now_ns = replica.now_ns();
             let expiry_ns = expiry_ns.min(self.age_backlog_ns(replica, now_ns));
             if now_ns >= expiry_ns.max(self.next_tick_ns) {
                 self.next_tick_ns = now_ns + TICK_INTERVAL_NS;
-                replica.propose(tick, None).ok();
+                replica.propose(Action::Tick, None).ok();
             }
             expiry_ns.max(self.next_tick_ns)
         });
