@@ -156,6 +156,9 @@ async fn restore_streams(
     ids.sort();
     ids.dedup();
     let restored = restore.run(|_| {}).await?;
+    for warning in &restored.warnings {
+        eprintln!("weir: warning: {warning}");
+    }
     record(
         json!({"restored": {"streams": restored.streams, "messages": restored.messages, "backups": ids, "safety_backups": restored.safety_backup_ids}}),
     );
