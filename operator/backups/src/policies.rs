@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use client::codes::NOT_ENABLED_FOR_ACCOUNT;
 use client::progress::say;
 use client::unless;
+use futures::future::join_all;
 use jetstream_api::keys::OWNER;
 use jetstream_api::policy::Policy;
 use serde_json::{Value, json};
@@ -13,33 +14,47 @@ use crate::Account;
 use crate::format::Missing;
 use crate::rounds::NO_RESPONSE;
 
+/// The accounts that are listed at a time. A server without policies lets each listing time out.
+const CONCURRENT_LISTINGS: usize = 64;
+
 /// The policies by account. An account whose listing fails becomes `missing`, so that the backup is reported as incomplete.
 pub(crate) async fn read(
     accounts: &[Account],
     missing: &mut Vec<Missing>,
 ) -> BTreeMap<String, Vec<Policy>> {
-    let mut all = BTreeMap::new();
+    let mut reachable = Vec::new();
     for account in accounts {
-        let name = &account.name;
         let is_unreachable = missing.iter().any(|it| {
-            it.account.as_ref() == Some(name) && (it.stream.is_none() || it.reason == NO_RESPONSE)
+            it.account.as_ref() == Some(&account.name)
+                && (it.stream.is_none() || it.reason == NO_RESPONSE)
         });
-        if is_unreachable {
-            continue;
+        if !is_unreachable {
+            reachable.push(account);
         }
-        match unless(NOT_ENABLED_FOR_ACCOUNT, account.api.policies().await) {
-            Ok(Some(Some(policies))) if !policies.is_empty() => {
-                all.insert(name.clone(), policies);
+    }
+    let mut all = BTreeMap::new();
+    for batch in reachable.chunks(CONCURRENT_LISTINGS) {
+        let mut listings = Vec::new();
+        for account in batch {
+            listings.push(account.api.policies());
+        }
+        let listings = join_all(listings).await;
+        for (account, listing) in batch.iter().zip(listings) {
+            let name = &account.name;
+            match unless(NOT_ENABLED_FOR_ACCOUNT, listing) {
+                Ok(Some(Some(policies))) if !policies.is_empty() => {
+                    all.insert(name.clone(), policies);
+                }
+                Ok(Some(None)) => say(
+                    name,
+                    "no policies are saved: the server has no such API, or the user may not list them",
+                ),
+                Ok(_) => {}
+                Err(error) => missing.push(Missing::account(
+                    name,
+                    error.context("cannot list its policies"),
+                )),
             }
-            Ok(Some(None)) => say(
-                name,
-                "no policies are saved: the server has no such API, or the user may not list them",
-            ),
-            Ok(_) => {}
-            Err(error) => missing.push(Missing::account(
-                name,
-                error.context("cannot list its policies"),
-            )),
         }
     }
     all
