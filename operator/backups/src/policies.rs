@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use anyhow::Result;
 use client::codes::NOT_ENABLED_FOR_ACCOUNT;
 use client::progress::say;
 use client::unless;
 use futures::future::join_all;
-use jetstream_api::keys::OWNER;
+use jetstream_api::keys::{DENY_DELETE, DENY_PURGE, OWNER, POLICY};
 use jetstream_api::policy::Policy;
 use serde_json::{Value, json};
 
 use crate::Account;
+use crate::account::StreamInfo;
 use crate::format::Missing;
 use crate::rounds::NO_RESPONSE;
 
@@ -58,6 +60,31 @@ pub(crate) async fn read(
         }
     }
     all
+}
+
+/// Describes the `live` streams that a policy protects from being replaced.
+pub(crate) async fn obstacles(account: &Account, live: &[&StreamInfo]) -> Result<Vec<String>> {
+    let protects = |settings: &BTreeMap<String, String>| {
+        settings.contains_key(DENY_DELETE) || settings.contains_key(DENY_PURGE)
+    };
+    if !live.iter().any(|it| protects(&it.config.metadata)) {
+        return Ok(Vec::new());
+    }
+    // The policy decides. Its copy in the metadata follows a change later, and has no effect on nats-server.
+    let policies = account.api.policies().await?.unwrap_or_default();
+    let mut found = Vec::new();
+    for policy in policies.iter().filter(|it| protects(&it.settings)) {
+        for stream in live {
+            if stream.config.metadata.get(POLICY) == Some(&policy.name) {
+                found.push(format!(
+                    "policy {} forbids deleting or purging stream {}",
+                    policy.name,
+                    stream.name()
+                ));
+            }
+        }
+    }
+    Ok(found)
 }
 
 /// Lets `adapt` change the owners of policies, as it does in metadata.

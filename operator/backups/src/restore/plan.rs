@@ -16,7 +16,7 @@ use crate::format::{Index, Manifest, Stream, now_ns, time_text};
 use crate::replay::{CHUNK_BYTES_MAX, bytes_of, count_through, positions};
 use crate::repository::Depth;
 use crate::safety::{self, Safety};
-use crate::{Account, Repository, listed, order};
+use crate::{Account, Repository, listed, order, policies};
 
 /// The size of a restore request beyond the backup's configuration: the state, and added metadata.
 const REQUEST_EXTRA_BYTES: usize = 320;
@@ -426,6 +426,8 @@ impl<'a> Restore<'a> {
         let removed: Vec<_> = removed.collect();
         let info = account.info().await?;
         let mut found = capacity::obstacles(&info, account.is_standalone(&info), &added, &removed);
+        let existing = Vec::from_iter(steps.iter().filter_map(|step| step.existing.as_ref()));
+        found.extend(policies::obstacles(account, &existing).await?);
         // A live stream keeps its subjects until its own turn.
         let mut names = BTreeSet::new();
         for step in &steps {
