@@ -38,7 +38,8 @@ pub(super) struct Isolation {
     reservations: BTreeMap<Bytes, Reservation>,
     /// No reservation lasts beyond this time.
     reserved_until_ns: i64,
-    /// How many new messages go before the next suspect. Otherwise messages that always time out could take every pull.
+    /// How many new messages go before the next suspect, unless a suspect gets a response first. Otherwise messages that
+    /// always time out could take every pull.
     new_messages_due: u64,
 }
 
@@ -153,6 +154,7 @@ impl Delivery {
         };
         if failures.timeouts == SUSPECT_TIMEOUTS {
             isolation.responses += 1;
+            isolation.new_messages_due = 0;
             let delivery = (token.stream_seq, token.deliveries);
             (isolation.reservations).retain(|_, it| (it.stream_seq, it.deliveries) != delivery);
         }

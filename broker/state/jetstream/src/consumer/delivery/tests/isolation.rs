@@ -133,3 +133,18 @@ fn a_pull_that_never_expires_is_not_ended() {
     let mut bench = after_outage(explicit(), 2);
     assert_eq!(bench.pull("9", "r"), ["r <- 3.1.5/0", "r <- 3.2.6/0"]);
 }
+
+#[test]
+fn a_backlog_does_not_overtake_suspects_that_succeed() {
+    let config = ConsumerConfig {
+        max_deliver: 3,
+        ..explicit()
+    };
+    let mut bench = after_outage(config, 5);
+    (0..100).for_each(|_| bench.publish("a"));
+    for stream_seq in 1..=5 {
+        let received = fetch(&mut bench, 10);
+        assert_eq!((received.len(), received[0].stream_seq), (1, stream_seq));
+        respond(&mut bench, &received, "+ACK");
+    }
+}
