@@ -131,9 +131,10 @@ impl Delivery {
     ) -> Answer {
         let stream_seq = token.stream_seq;
         let was_sent = token.consumer_seq <= self.state.delivered().consumer_seq;
-        if !was_sent || !self.state.pending().contains_key(&stream_seq) {
+        let pending = self.state.pending().get(&stream_seq).filter(|_| was_sent);
+        let Some(deliveries) = pending.map(|it| it.deliveries) else {
             return Answer::Confirm;
-        }
+        };
         out.push(Action::Advisory(Advisory::Nak {
             stream_seq,
             consumer_seq: token.consumer_seq,
@@ -143,7 +144,7 @@ impl Delivery {
             self.give_up(now_ns, stream_seq, out);
             return Answer::Confirm;
         }
-        let delay_ns = delay_ns.or_else(|| self.retry_delay_ns(now_ns, stream_seq));
+        let delay_ns = delay_ns.or_else(|| self.retry_delay_ns(now_ns, stream_seq, deliveries));
         let delay_ns = delay_ns.unwrap_or(0).max(0);
         self.free_slot(stream_seq);
         if delay_ns > 0 {

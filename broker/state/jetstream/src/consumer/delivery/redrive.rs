@@ -156,6 +156,8 @@ impl Delivery {
                     consumer_seq,
                     deliveries,
                 }));
+                let delay_ns = delay_ns
+                    .or_else(|| self.retry_delay_ns(now_ns, stream_seq, attempt.deliveries));
                 let due_ns = now_ns.saturating_add(delay_ns.unwrap_or(0).max(0));
                 self.retry_redriven(now_ns, stream_seq, attempt, due_ns, out);
             }

@@ -23,10 +23,14 @@ fn scatter(number: u64) -> u64 {
 }
 
 impl Delivery {
-    /// The delay after a plain NAK of a pending message. `None` without retry delays.
-    pub(super) fn retry_delay_ns(&self, now_ns: i64, stream_seq: u64) -> Option<i64> {
+    /// The delay after a plain NAK of a message with this delivery count. `None` without retry delays.
+    pub(super) fn retry_delay_ns(
+        &self,
+        now_ns: i64,
+        stream_seq: u64,
+        deliveries: u32,
+    ) -> Option<i64> {
         let delays = self.retry_delays?;
-        let deliveries = self.state.pending().get(&stream_seq)?.deliveries;
         let random = scatter(scatter(stream_seq) ^ now_ns.unsigned_abs());
         Some(delays.delay_ns(deliveries, random))
     }

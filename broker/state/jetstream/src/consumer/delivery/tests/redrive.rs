@@ -6,6 +6,7 @@ use crate::consumer::config::ConsumerConfig;
 use crate::consumer::detached::{LetterId, MAX_REDRIVEN, Reason};
 use crate::consumer::{Fact, Progress, State};
 use crate::error::ApiError;
+use crate::keys::{RETRY_MAX, RETRY_MIN};
 
 /// Redrives the dead letter `letter`, whose original was at `seq`.
 fn redrive(bench: &mut Bench, letter: u64, seq: u64) -> Result<(), ApiError> {
@@ -138,4 +139,21 @@ fn a_full_consumer_refuses_a_redrive_until_it_has_finished_one() {
     bench.pull("1", "r");
     bench.ack("1.1.1", "+ACK", "");
     redrive(&mut bench, limit + 1, limit + 1).unwrap();
+}
+
+#[test]
+fn a_plain_nak_of_a_redriven_message_waits_for_the_retry_delay() {
+    let settings = [RETRY_MIN, RETRY_MAX].map(|key| (key.to_owned(), "4s".to_owned()));
+    let config = ConsumerConfig {
+        metadata: settings.into(),
+        ..explicit()
+    };
+    let mut bench = Bench::new(config, 0);
+    redrive(&mut bench, 1, 7).unwrap();
+    bench.pull("1", "r");
+    bench.ack("1.7.1", "-NAK", "");
+    fail_over(&mut bench);
+    assert!(bench.pull("1", "r").is_empty());
+    assert!(bench.after(4 * SECOND - 1).is_empty());
+    assert_eq!(bench.after(1), ["r <- 2.7.2/0"]);
 }
