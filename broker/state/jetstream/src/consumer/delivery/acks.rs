@@ -34,13 +34,13 @@ impl Delivery {
         }
         self.mark_used(now_ns);
         let verb = AckVerb::parse(payload);
+        self.note_response(token, &verb);
         if let Some(attempt) = self.redriven_attempt(token) {
             self.ack_redriven(now_ns, token, &verb, attempt, out);
             return self.respond_to_ack(now_ns, &verb, reply, source, out);
         }
         let is_undelivered = self.scheduler.is_undelivered(token.stream_seq, source);
         self.follow_worker(now_ns, token, &verb);
-        self.note_response(token, &verb);
         let answer = match verb {
             // A former leader may have delivered the message. This leader will deliver it again, and that delivery can
             // be acknowledged.

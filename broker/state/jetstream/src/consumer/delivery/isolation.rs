@@ -30,7 +30,7 @@ const SLACK: usize = 64;
 /// Exists once a message has timed out, or waits for a retry in its slot.
 #[derive(Debug, Default)]
 pub(super) struct Isolation {
-    /// By stream sequence. Entries of messages that are no longer pending are stale.
+    /// By stream sequence. Entries of messages that are neither pending nor redriven are stale.
     failures: BTreeMap<u64, Failures>,
     /// The responses to suspects since a suspect last timed out.
     responses: u64,
@@ -88,23 +88,20 @@ impl Isolation {
 }
 
 impl Delivery {
-    /// Notes that the ack wait of a pending message has ended. The end of a NAK's delay is no timeout.
-    pub(super) fn note_timeout(&mut self, stream_seq: u64) {
-        let Some(pending) = self.state.pending().get(&stream_seq).copied() else {
-            return;
-        };
+    /// Notes that the ack wait of a pending or redriven message has ended. The end of a NAK's delay is no timeout.
+    pub(super) fn note_timeout(&mut self, stream_seq: u64, consumer_seq: u64, deliveries: u32) {
         // The timeouts under earlier leaders are unknown, so the last delivery assumes one.
-        let may_have_timed_out = pending.consumer_seq <= self.inherited_seq
-            && pending.deliveries >= SUSPECT_TIMEOUTS
-            && self.is_last_delivery(pending.deliveries.saturating_add(1));
+        let may_have_timed_out = consumer_seq <= self.inherited_seq
+            && deliveries >= SUSPECT_TIMEOUTS
+            && self.is_last_delivery(deliveries.saturating_add(1));
         let Some(isolation) = self.isolation_for(stream_seq) else {
             return;
         };
         let failures = isolation.failures.entry(stream_seq).or_default();
-        if failures.last_delivery == pending.deliveries {
+        if failures.last_delivery == deliveries {
             return;
         }
-        failures.last_delivery = pending.deliveries;
+        failures.last_delivery = deliveries;
         failures.timeouts = (failures.timeouts + 1).min(SUSPECT_TIMEOUTS);
         if may_have_timed_out {
             failures.timeouts = SUSPECT_TIMEOUTS;
@@ -133,9 +130,13 @@ impl Delivery {
             return None;
         }
         let pending = self.state.pending();
+        let redriven = self.state.detached().map(|it| it.redriven());
+        let unfinished = pending.len() + redriven.map_or(0, |it| it.len());
         let isolation: &mut Isolation = self.isolation.get_or_insert_default();
-        if isolation.failures.len() > 2 * pending.len() + SLACK {
-            (isolation.failures).retain(|seq, _| pending.contains_key(seq));
+        if isolation.failures.len() > 2 * unfinished + SLACK {
+            isolation.failures.retain(|seq, _| {
+                pending.contains_key(seq) || redriven.is_some_and(|it| it.contains_key(seq))
+            });
         }
         Some(isolation)
     }

@@ -68,7 +68,9 @@ impl Delivery {
         let (expired, has_more) = self.redelivery.expired(now_ns, &self.config, &self.state);
         let gives_up = self.gives_up_at_once() || self.config.max_deliver == 1;
         for stream_seq in expired {
-            self.note_timeout(stream_seq);
+            if let Some(pending) = self.state.pending().get(&stream_seq).copied() {
+                self.note_timeout(stream_seq, pending.consumer_seq, pending.deliveries);
+            }
             let pending = self.state.pending().get(&stream_seq);
             let due_ns = pending.map_or(now_ns, |pending| deadline_ns(&self.config, pending));
             if due_ns > now_ns {

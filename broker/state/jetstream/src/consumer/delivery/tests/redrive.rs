@@ -157,3 +157,18 @@ fn a_plain_nak_of_a_redriven_message_waits_for_the_retry_delay() {
     assert!(bench.after(4 * SECOND - 1).is_empty());
     assert_eq!(bench.after(1), ["r <- 2.7.2/0"]);
 }
+
+#[test]
+fn a_redriven_message_that_timed_out_twice_is_delivered_alone() {
+    let request = r#"{"batch":3,"expires":1000000000}"#;
+    let mut bench = Bench::new(explicit(), 0);
+    for seq in 1..=3 {
+        redrive(&mut bench, seq, seq).unwrap();
+    }
+    let sizes = [(); 3].map(|()| {
+        let received = bench.fetch(request, "r");
+        bench.after(30 * SECOND);
+        received.len()
+    });
+    assert_eq!(sizes, [3, 3, 1]);
+}
