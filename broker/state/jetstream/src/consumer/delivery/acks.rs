@@ -34,7 +34,7 @@ impl Delivery {
         }
         self.mark_used(now_ns);
         let verb = AckVerb::parse(payload);
-        self.note_response(token, &verb);
+        self.note_response(now_ns, token, &verb);
         if let Some(attempt) = self.redriven_attempt(token) {
             self.ack_redriven(now_ns, token, &verb, attempt, out);
             return self.respond_to_ack(now_ns, &verb, reply, source, out);

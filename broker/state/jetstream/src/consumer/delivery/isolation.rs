@@ -38,9 +38,22 @@ pub(super) struct Isolation {
     reservations: BTreeMap<Bytes, Reservation>,
     /// No reservation lasts beyond this time.
     reserved_until_ns: i64,
-    /// How many new messages go before the next suspect, unless a suspect gets a response first. Otherwise messages that
-    /// always time out could take every pull.
+    /// How many new messages go before the next suspect. Otherwise messages that always time out could take every pull.
     new_messages_due: u64,
+    turn: Turn,
+}
+
+/// Suspects that get responses share the workers' time equally with new messages.
+#[derive(Clone, Copy, Debug, Default)]
+enum Turn {
+    #[default]
+    Undecided,
+    New {
+        since_ns: i64,
+    },
+    Suspects {
+        until_ns: i64,
+    },
 }
 
 #[derive(Debug, Default)]
@@ -70,6 +83,18 @@ impl Isolation {
 
     pub(super) fn prefers_new(&self) -> bool {
         self.new_messages_due > 0
+    }
+
+    /// After a response to a suspect, lets suspects go first for as long as the last batch of new messages took.
+    fn share_time(&mut self, now_ns: i64) {
+        if let Turn::New { since_ns } = self.turn {
+            let until_ns = now_ns.saturating_add(now_ns.saturating_sub(since_ns));
+            self.turn = Turn::Suspects { until_ns };
+        }
+        match self.turn {
+            Turn::Suspects { until_ns } if now_ns < until_ns => self.new_messages_due = 0,
+            _ => self.turn = Turn::New { since_ns: now_ns },
+        }
     }
 
     fn reserve(&mut self, reply: &[u8], reservation: Reservation, source: &dyn MessageSource) {
@@ -108,6 +133,7 @@ impl Delivery {
         }
         if failures.timeouts == SUSPECT_TIMEOUTS {
             isolation.responses = 0;
+            isolation.turn = Turn::Undecided;
         }
     }
 
@@ -143,7 +169,7 @@ impl Delivery {
 
     /// Notes that a worker has survived a message.
     #[inline]
-    pub(super) fn note_response(&mut self, token: &AckToken, verb: &AckVerb<'_>) {
+    pub(super) fn note_response(&mut self, now_ns: i64, token: &AckToken, verb: &AckVerb<'_>) {
         let Some(isolation) = &mut self.isolation else {
             return;
         };
@@ -155,7 +181,7 @@ impl Delivery {
         };
         if failures.timeouts == SUSPECT_TIMEOUTS {
             isolation.responses += 1;
-            isolation.new_messages_due = 0;
+            isolation.share_time(now_ns);
             let delivery = (token.stream_seq, token.deliveries);
             (isolation.reservations).retain(|_, it| (it.stream_seq, it.deliveries) != delivery);
         }

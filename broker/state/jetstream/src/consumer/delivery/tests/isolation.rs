@@ -135,16 +135,19 @@ fn a_pull_that_never_expires_is_not_ended() {
 }
 
 #[test]
-fn a_backlog_does_not_overtake_suspects_that_succeed() {
+fn suspects_that_succeed_get_as_much_time_as_a_backlog() {
     let config = ConsumerConfig {
         max_deliver: 3,
         ..explicit()
     };
-    let mut bench = after_outage(config, 5);
+    let mut bench = after_outage(config, 20);
     (0..100).for_each(|_| bench.publish("a"));
-    for stream_seq in 1..=5 {
-        let received = fetch(&mut bench, 10);
-        assert_eq!((received.len(), received[0].stream_seq), (1, stream_seq));
+    // The worker takes a second for each message.
+    let sizes = [(); 10].map(|()| {
+        let received = fetch(&mut bench, 5);
+        bench.after(received.len() as i64 * SECOND);
         respond(&mut bench, &received, "+ACK");
-    }
+        received.len()
+    });
+    assert_eq!(sizes, [1, 4, 1, 1, 1, 1, 1, 1, 4, 1]);
 }
