@@ -60,10 +60,13 @@ fn an_update_keeps_the_marks_of_other_tools() {
 #[test]
 fn an_update_that_removes_the_mark_does_not_disown_the_resource() {
     let world = World::new();
-    let set = resources("replicas: 1, staleReads: true", "deadLetter: {stream: A}");
+    let set = resources("staleReads: true", "deadLetter: {stream: A}");
     world.pass(&set);
     for name in ["s", "s.c"] {
-        let declared = world.broker.config(name);
+        let mut declared = world.broker.config(name);
+        // No resource restores this note. Without it, the stream keeps its number of replicas.
+        let metadata = declared["metadata"].as_object_mut().unwrap();
+        metadata.remove("weir.dev/follows-default-replicas");
         world.broker.meddle(name, "metadata", json!({}));
         assert!(world.pass(&set).is_synced(), "{name}");
         assert_eq!(world.broker.config(name), declared);
