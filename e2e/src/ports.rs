@@ -10,7 +10,7 @@ use std::ops::Range;
 use parking_lot::Mutex;
 
 /// Below the range from which Linux assigns the ports of outgoing connections.
-const PORTS: Range<u16> = 18_000..32_000;
+const PORTS: Range<u16> = 13_000..32_000;
 const BLOCK: u16 = 100;
 /// From the client port of a broker of `weir up` to itself, its route port and its monitoring port.
 const UP_OFFSETS: [u16; 3] = [0, 2000, 4000];
