@@ -71,7 +71,7 @@ spec:
 apiVersion: weir.dev/v1
 kind: Stream
 metadata:
-  name: payments
+  name: secure-payments
 spec:
   accountRef:
     name: payments
