@@ -563,7 +563,7 @@ async fn logins_come_from_flags_variables_and_contexts() {
         (
             "migrate --from-user app --to-context new --offline --cut-over",
             &from[..],
-            "Cut-over complete",
+            "The target has taken over",
         ),
         ("export", &[], "name: S"),
         ("backup create backups", &[], "1 streams"),

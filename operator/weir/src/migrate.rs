@@ -8,14 +8,23 @@ use serde_json::json;
 
 use crate::output::{print, record, report};
 
+const SOURCE_STILL_READABLE: &str = "The target has taken over, but the migration is not finished: the source still serves outdated reads.
+Add the mappings, and run again with --finish to verify them.\n";
+const CLOSED: &str = "Migration finished: the source's server applies the mappings, and serves no more reads. Move the clients to the target.\n";
+const CLOSED_WITHOUT_LINK: &str = "The source's server applies the mappings, and serves no new reads. Without a link its running watchers cannot be ended,
+and they get no updates: move their clients to the target first.\n";
+
 #[derive(Args, Clone, Debug)]
 pub struct Options {
     /// Print the plan and change nothing.
     #[arg(long, group = "mode")]
     plan: bool,
-    /// After copying and verifying, move the subjects and consumers to the target.
+    /// After copying and verifying, move the subjects and consumers to the target. The source serves outdated reads until it has the printed mappings.
     #[arg(long, group = "mode")]
     cut_over: bool,
+    /// After the cut-over, verify that the source serves no more reads, and end its watchers. Moves no stream. Exits with 1 if a stream is not cut over or lacks its mappings.
+    #[arg(long, group = "mode")]
+    finish: bool,
     /// Delete unfinished copies on the target, and restart the source after an interrupted cut-over.
     #[arg(long, group = "mode")]
     undo: bool,
@@ -98,7 +107,9 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
     if options.plan {
         return plan.check_unblocked();
     }
-    if !options.cut_over {
+    if options.finish {
+        plan.check_source_closed()?;
+    } else if !options.cut_over {
         migration.copy(&plan).await?;
         return report(
             "The source is still in use, and live copies keep following it. Run again with --cut-over to switch.\n",
@@ -113,15 +124,15 @@ pub async fn run(options: Options) -> anyhow::Result<()> {
     }
     let missing = plan.missing_mappings_after_cut_over();
     print_mappings(&missing)?;
-    let text = match missing.is_empty() {
-        true => {
-            "Cut-over complete, and the mappings are verified. Move the clients to the target.\n"
-        }
-        false => {
-            "Cut-over complete. Add the mappings, run this command again to verify them, and move the clients to the target.\n"
-        }
+    let text = match (missing.is_empty(), plan.is_linked()) {
+        (false, _) => SOURCE_STILL_READABLE,
+        (true, false) => CLOSED_WITHOUT_LINK,
+        (true, true) => CLOSED,
     };
-    report(text, json!({"stage": "cut_over"}))
+    report(
+        text,
+        json!({"stage": "cut_over", "source_serves_reads": !missing.is_empty()}),
+    )
 }
 
 fn print_mappings(missing: &MissingMappings) -> anyhow::Result<()> {

@@ -48,6 +48,23 @@ async fn no_declaration_reopens_the_source() {
     }
 }
 
+#[tokio::test]
+async fn a_migration_is_not_finished_while_the_source_serves_reads() {
+    let pair = Pair::start(false, 1).await;
+    pair.stream("S", json!({})).await;
+    let early = pair.migrate(&["--finish", "--offline"]).await.unwrap_err();
+    assert!(early.contains("not cut over: S"), "{early}");
+    assert_eq!(api(&pair.new, "INFO", Value::Null).await["streams"], 0);
+
+    let flags = ["--cut-over", "--offline", "-o", "json"];
+    let moved = pair.migrate(&flags).await.unwrap();
+    assert!(moved.contains(r#""source_serves_reads": true"#), "{moved}");
+    api(&pair.old, "STREAM.MSG.GET.S", json!({"seq": 1})).await;
+    let open = pair.migrate(&["--finish"]).await.unwrap_err();
+    assert!(open.contains("still serves outdated reads of S"), "{open}");
+    assert!(open.contains("On the source:"), "{open}");
+}
+
 /// Adds the mappings that `output` prints under `heading`.
 fn add_mappings(setup: &mut Setup, output: &str, heading: &str) {
     let (_, rest) = output.split_once(heading).unwrap();
@@ -92,7 +109,8 @@ async fn the_printed_mappings_stop_reads_and_then_lead_to_the_target() {
     let create = "$JS.old.API.CONSUMER.CREATE.S.watcher";
     let request = old.request(create, watcher.to_string().into());
     request.await.unwrap();
-    let output = pair.migrate(&["--cut-over"]).await.unwrap();
+    let output = pair.migrate(&["--finish"]).await.unwrap();
+    assert!(output.contains("Migration finished"), "{output}");
     assert_eq!(output.matches("reach the target").count(), 2, "{output}");
     assert!(output.contains("ended watcher watcher"), "{output}");
     let kept = info(&old, "S").await["state"].take();

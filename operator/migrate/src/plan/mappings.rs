@@ -2,10 +2,12 @@
 
 use std::fmt::{self, Display, Formatter};
 
+use anyhow::{Result, ensure};
 use serde_json::{Map, Value, json};
 
 use super::{Method, Plan, Step};
 use crate::redirect;
+use crate::survey::Link;
 
 /// Prints nothing if the source has all of them.
 pub struct MissingMappings(Vec<(String, String)>);
@@ -19,6 +21,31 @@ impl Plan {
     /// For all streams, once the plan has been carried out.
     pub fn missing_mappings_after_cut_over(&self) -> MissingMappings {
         MissingMappings::of(self.steps.iter())
+    }
+
+    /// Whether the target reaches the source. Only then can the source's watchers be ended.
+    pub fn is_linked(&self) -> bool {
+        self.link != Link::Missing
+    }
+
+    /// # Errors
+    /// Which streams are not cut over, or can still be read on the source.
+    pub fn check_source_closed(&self) -> Result<()> {
+        let names = |is_open: fn(&Step) -> bool| {
+            let open = self.steps.iter().filter(|step| is_open(step));
+            Vec::from_iter(open.map(|step| step.name.as_str())).join(", ")
+        };
+        let unmoved = names(|step| step.method != Method::Done);
+        ensure!(
+            unmoved.is_empty(),
+            "these streams are not cut over: {unmoved}; run with --cut-over first"
+        );
+        let readable = names(|step| !step.is_redirected());
+        ensure!(
+            readable.is_empty(),
+            "the source still serves outdated reads of {readable}; add the mappings, reload, and run again"
+        );
+        Ok(())
     }
 }
 

@@ -230,7 +230,9 @@ fn mappings_are_printed_after_the_cut_over_until_all_apply() {
     let mut survey = survey(vec![source], vec![moved]);
     let is_missing = |survey: &Survey| {
         let plan = plan(survey, &Choices::default()).unwrap();
-        !plan.missing_mappings().is_empty()
+        let is_missing = !plan.missing_mappings().is_empty();
+        assert_eq!(plan.check_source_closed().is_err(), is_missing);
+        is_missing
     };
     assert!(is_missing(&survey));
     for (redirect, expected) in [
