@@ -183,6 +183,7 @@ async fn a_policy_protects_against_deletion_and_purging() {
     let policy = json!({"streams": "*", "consumers": "*", "settings": {DENY_DELETE: "true"}});
     api.put("workers", policy).await;
 
+    api.0.request("jobs.a", "kept".into()).await.unwrap();
     let replace = json!({"config": created["config"], "weir_replace": created["created"]});
     for (call, body) in [
         ("STREAM.DELETE.JOBS", json!({})),

@@ -426,8 +426,10 @@ impl<'a> Restore<'a> {
         let removed: Vec<_> = removed.collect();
         let info = account.info().await?;
         let mut found = capacity::obstacles(&info, account.is_standalone(&info), &added, &removed);
-        let existing = Vec::from_iter(steps.iter().filter_map(|step| step.existing.as_ref()));
-        found.extend(policies::obstacles(account, &existing).await?);
+        // No policy protects a stream that has never held a message from being replaced.
+        let existing = steps.iter().filter_map(|step| step.existing.as_ref());
+        let used = Vec::from_iter(existing.filter(|it| is_used(it)));
+        found.extend(policies::obstacles(account, &used).await?);
         // A live stream keeps its subjects until its own turn.
         let mut names = BTreeSet::new();
         for step in &steps {

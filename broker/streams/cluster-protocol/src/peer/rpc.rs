@@ -198,6 +198,9 @@ rpcs! {
     } -> Option<ApiError>;
     /// Whether a stream's restore is incomplete; `None` if the callee has no replica.
     "awaits_backup": AwaitsBackup { group: u64 } -> Option<bool>;
+    /// Whether the callee's replica has never stored a message. With `frozen_for`, the callee must also have frozen the
+    /// stream for the replacement with that group.
+    "unwritten" since 6: IsUnwritten { group: u64, frozen_for: Option<u64> } -> bool;
     /// Tells the meta leader that a stream's Raft members are the assigned ones.
     "moved": ReportMoved {
         account: String,

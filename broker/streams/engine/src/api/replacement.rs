@@ -37,7 +37,7 @@ impl StreamChanges {
                 "the stream to replace is another one, or is moving between clusters",
             ));
         }
-        policies::check_replaceable(&self.meta, account, &config.name)?;
+        self.check_protection(&key, None).await?;
         self.discard_staged(&key).await?;
         let has_same_quota = (live.config.storage, live.config.num_replicas)
             == (config.storage, config.num_replicas.max(1));
@@ -71,14 +71,43 @@ impl StreamChanges {
             return Err(ApiError::CLUSTER_NOT_AVAIL.into());
         }
         deletion::check_reach(&self.env, &self.meta, self.planned(&key).as_slice()).await?;
-        let proposed = self.propose_replacement(job, &staged);
+        let protection = self.check_protection(&key, Some(staged.group)).await;
+        let proposed = self.propose_replacement(job, &staged, protection);
         if proposed.is_err() {
             self.discard_staged(&key).await?;
         }
         Ok(proposed?)
     }
 
-    fn propose_replacement(&self, job: &Job, staged: &Assignment) -> Result<Outcome, ApiError> {
+    /// Fails if a policy protects the live stream, unless that has never stored a message. Before the swap, only a stream
+    /// that is `frozen_for` its replacement is sure to stay so.
+    async fn check_protection(
+        &self,
+        key: &StreamKey,
+        frozen_for: Option<u64>,
+    ) -> Result<(), ApiError> {
+        let Err(refusal) = policies::check_replaceable(&self.meta, &key.0, &key.1) else {
+            return Ok(());
+        };
+        let live = self.planned(key).ok_or(ApiError::STREAM_NOT_FOUND)?;
+        let query = rpc::IsUnwritten {
+            group: live.group,
+            frozen_for,
+        };
+        let local = self.registry.of_group(live.group);
+        let accept = |is_unwritten: bool| is_unwritten.then_some(());
+        let is_unwritten = local.is_some_and(|local| local.is_unwritten(frozen_for))
+            || self.query_replicas(&live, &query, accept).await.is_some();
+        if is_unwritten { Ok(()) } else { Err(refusal) }
+    }
+
+    /// `protection` is the result of [`Self::check_protection`]. It does not count if the swap is already under way.
+    fn propose_replacement(
+        &self,
+        job: &Job,
+        staged: &Assignment,
+        protection: Result<(), ApiError>,
+    ) -> Result<Outcome, ApiError> {
         let (account, name) = (staged.account.clone(), staged.config.name.clone());
         let mut plan = self.meta.plan();
         let live = plan
@@ -93,7 +122,7 @@ impl StreamChanges {
                 "the stream to replace has changed",
             ));
         }
-        policies::check_replaceable(&self.meta, &account, &name)?;
+        protection?;
         // Validate again, because another stream may have taken the subjects or the quota meanwhile.
         let context = self.context(&plan, &account, &staged.config, false);
         validate_restore(&staged.config, &context)?;

@@ -111,6 +111,9 @@ impl Engine {
             Request::AwaitsBackup(rpc) => {
                 rpc.reply(local(rpc.group).map(|local| local.replica.awaits_backup()))
             }
+            Request::IsUnwritten(rpc) => {
+                rpc.reply(local(rpc.group).is_some_and(|local| local.is_unwritten(rpc.frozen_for)))
+            }
             Request::ReportMoved(rpc) => {
                 meta.plan().finish_move(rpc);
                 rpc.reply(())

@@ -52,6 +52,13 @@ impl LocalStream {
         *self.frozen_for.lock() == Some(group)
     }
 
+    /// Whether this replica has never stored a message. With `frozen_for`, the stream must also be frozen for that
+    /// replacement, so that the answer holds for all replicas and for as long as the replacement is staged.
+    pub fn is_unwritten(&self, frozen_for: Option<u64>) -> bool {
+        frozen_for.is_none_or(|group| self.is_frozen_for(group))
+            && self.replica.read(|it| it.store().state().last_seq) == 0
+    }
+
     pub fn set_frozen_for(&self, group: u64) {
         *self.frozen_for.lock() = Some(group);
     }
