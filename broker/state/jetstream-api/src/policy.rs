@@ -1,5 +1,7 @@
 //! Policies, which give Weir's settings to the streams and consumers of an account by name. See `docs/develop/policies.md`.
 
+pub mod pattern;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,5 @@
 //! The rules of policies: which are valid, and which one a stream or consumer gets. [`crate::settings`] applies it.
 
-mod pattern;
 mod set;
 mod validate;
 

@@ -7,7 +7,7 @@ fn parts(pattern: &str) -> Option<(&str, &str, &str)> {
     Some((head, middle, tail))
 }
 
-pub(super) fn matches(pattern: &str, name: &str) -> bool {
+pub fn matches(pattern: &str, name: &str) -> bool {
     let Some((head, middle, tail)) = parts(pattern) else {
         return pattern == name;
     };
@@ -20,7 +20,7 @@ pub(super) fn matches(pattern: &str, name: &str) -> bool {
 }
 
 /// Whether some name matches both patterns.
-pub(super) fn overlap(one: &str, other: &str) -> bool {
+pub fn overlap(one: &str, other: &str) -> bool {
     match (parts(one), parts(other)) {
         (None, _) => matches(other, one),
         (_, None) => matches(one, other),
@@ -33,13 +33,13 @@ pub(super) fn overlap(one: &str, other: &str) -> bool {
 }
 
 /// Orders patterns from general to specific: by their fixed characters, and a plain name last.
-pub(super) fn specificity(pattern: &str) -> (bool, usize) {
+pub fn specificity(pattern: &str) -> (bool, usize) {
     let fixed = pattern.chars().filter(|it| *it != '*').count();
     (!pattern.contains('*'), fixed)
 }
 
 /// A text with which every matching name begins or ends. It is the pattern's key in an index.
-pub(super) fn anchor(pattern: &str) -> &str {
+pub fn anchor(pattern: &str) -> &str {
     match parts(pattern) {
         None => pattern,
         Some((head, _, tail)) if head.len() >= tail.len() => head,
@@ -48,7 +48,7 @@ pub(super) fn anchor(pattern: &str) -> &str {
 }
 
 /// The anchors of all patterns that can match a name: its prefixes and suffixes.
-pub(super) fn anchors_of(name: &str) -> impl Iterator<Item = &str> {
+pub fn anchors_of(name: &str) -> impl Iterator<Item = &str> {
     let halves = name.char_indices().map(|(at, _)| name.split_at(at));
     halves.flat_map(|(prefix, suffix)| [prefix, suffix])
 }
