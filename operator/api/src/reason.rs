@@ -375,6 +375,8 @@ reasons! {
             => "Check the API server, RBAC and resource quotas.";
         SecretShared: "A User's Secret also holds an account's seed."
             => "Set `secretTemplate.name`, and keep the old Secret." in "secure/authentication.md#secret-ownership";
+        SettingNotApplied: "A setting of a policy does not suit a stream or consumer, or is fixed when a consumer is created."
+            => "Change the policy or what it matches, or recreate the consumer." in "develop/policies.md#effective-settings";
         StillUsed: "A deletion waits for resources that refer to the stream or account, or 10 s for the rest of a rename."
             => "To keep the data, set `deletionPolicy: Retain`. Otherwise correct or delete those resources." in "develop/resources.md#deleting-and-renaming";
         StorageFull: "The account has no file storage left for MQTT sessions."

@@ -26,6 +26,8 @@ pub const DEAD_LETTER_READY: &str = "DeadLetterReady";
 pub const DELIVERY_BLOCKED: &str = "DeliveryBlocked";
 /// A Consumer was paused on the server, not by its spec. Absent otherwise.
 pub const MANUALLY_PAUSED: &str = "ManuallyPaused";
+/// Some settings of a policy are not in effect: on this stream or consumer, or on one that this Policy matches. Absent otherwise.
+pub const POLICY_INCOMPLETE: &str = "PolicyIncomplete";
 /// A Stream's mirror, or each of its sources, reports no error. Absent unless it has any.
 pub const REPLICATING: &str = "Replicating";
 

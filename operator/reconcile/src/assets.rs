@@ -19,7 +19,7 @@ use crate::plan::{Blocked, History, Observed, Plan, Why, plan, plan_deletion};
 use crate::replicas::{self, Replicas};
 use crate::report::{Action, Status};
 use crate::set::Lookup;
-use crate::status::{Verdict, scheduling};
+use crate::status::{Verdict, policy, scheduling};
 use crate::unmanaged::Survey;
 use crate::validate::{Address, ValidatedAsset, complete_consumer, follow_stream_replicas};
 
@@ -48,6 +48,8 @@ pub(crate) struct Reconciled {
     pub(crate) verdict: Verdict,
     pub(crate) diff: Vec<FieldDiff>,
     pub(crate) status: Status,
+    /// Why the asset does not follow its policy in full.
+    pub(crate) policy_error: Option<String>,
 }
 
 impl Reconciled {
@@ -56,6 +58,7 @@ impl Reconciled {
             verdict,
             diff: Vec::new(),
             status: Status::empty(kind),
+            policy_error: None,
         }
     }
 }
@@ -298,6 +301,7 @@ fn settled(
         verdict,
         diff: Vec::new(),
         status,
+        policy_error: info.as_ref().and_then(policy::error_of),
     }
 }
 

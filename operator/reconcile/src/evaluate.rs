@@ -16,7 +16,7 @@ use crate::replicas::Replicas;
 use crate::report::{Outcome, Status};
 use crate::set::Lookup;
 use crate::status::{
-    MqttUnavailable, Verdict, dead_letter_condition, mqtt_condition, pause, replication,
+    MqttUnavailable, Verdict, dead_letter_condition, mqtt_condition, pause, policy, replication,
     scheduling, sync_status,
 };
 use crate::validate::{Validated, ValidatedAccount, ValidatedAsset, ValidatedPolicy, validate};
@@ -52,6 +52,8 @@ struct Evaluation {
     status: Status,
     /// Whether MQTT is available. Set only for an Account whose cluster stores MQTT sessions.
     mqtt: Option<Result<(), MqttUnavailable>>,
+    /// Which settings of a policy are not in effect.
+    policy_error: Option<String>,
 }
 
 impl Evaluation {
@@ -61,6 +63,7 @@ impl Evaluation {
             diff: Vec::new(),
             status: Status::User(status),
             mqtt: None,
+            policy_error: None,
         }
     }
 
@@ -70,6 +73,7 @@ impl Evaluation {
             diff: Vec::new(),
             status: Status::empty(kind),
             mqtt: None,
+            policy_error: None,
         }
     }
 }
@@ -123,6 +127,9 @@ fn outcome(
     if let Status::Consumer(consumer) = &mut status {
         scheduling::report(consumer, before, environment.now());
         pause::report(consumer, before, environment.now());
+    }
+    if let Some(message) = evaluation.policy_error {
+        policy::report(status.sync_mut(), message, before, environment.now());
     }
     replication::report(&mut status, before, environment.now());
     let outcome = Outcome {
@@ -256,6 +263,7 @@ impl Evaluator<'_> {
             diff: reconciled.diff,
             status: Status::Account(reconciled.status),
             mqtt,
+            policy_error: None,
         }
     }
 
@@ -317,8 +325,17 @@ impl Evaluator<'_> {
                 }),
         };
         let (verdict, diff) = session.reconcile(desired).await;
+        // The brokers apply a change after they respond to it, so only a later reconciliation can see the result.
+        let policy_error = match verdict == Verdict::Synced {
+            true => {
+                let found = session.error_in_matches(&desired.policy).await;
+                found.unwrap_or_else(|_| policy::reported(before))
+            }
+            false => None,
+        };
         Evaluation {
             diff,
+            policy_error,
             ..Evaluation::plain(Kind::Policy, verdict)
         }
     }
@@ -396,6 +413,7 @@ impl Evaluator<'_> {
             diff: reconciled.diff,
             status: reconciled.status,
             mqtt: None,
+            policy_error: reconciled.policy_error,
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Reads the observed state from servers: one stream or consumer at a time, or all streams of an account at once.
 
+mod matched;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,6 +81,8 @@ type SharedListing = Arc<tokio::sync::Mutex<Listing>>;
 struct Listing {
     since: Option<Timestamp>,
     requests: u32,
+    /// What the consumers of each stream, and under `None` the streams, report about their policies.
+    assets: HashMap<Option<String>, matched::Listed>,
     /// Stream infos by name. They are kept as JSON text, because a parsed value takes several times as much memory.
     streams: Option<HashMap<String, Box<str>>>,
     /// The policies by name, and when they were listed.

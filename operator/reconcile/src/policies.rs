@@ -44,6 +44,27 @@ impl PolicySession<'_> {
         }
     }
 
+    /// Describes the streams or consumers on which some settings of the policy are not in effect.
+    pub(crate) async fn error_in_matches(
+        self,
+        policy: &Policy,
+    ) -> Result<Option<String>, RequestError> {
+        let matched = self.observer.matched_by(policy, Freshness::Listed).await?;
+        let mut errors = matched
+            .iter()
+            .filter_map(|it| Some((&it.address, it.error.as_ref()?)));
+        let Some((address, error)) = errors.next() else {
+            return Ok(None);
+        };
+        let others = match errors.count() {
+            0 => String::new(),
+            count => format!(" and {count} more"),
+        };
+        Ok(Some(format!(
+            "not fully in effect on {address}{others}: {error}"
+        )))
+    }
+
     async fn apply(self, desired: &Policy) -> Result<(Verdict, Vec<FieldDiff>), RequestError> {
         let name = &desired.name;
         let mut found = None;

@@ -1,6 +1,7 @@
 //! Step 5: derives the conditions of a resource from its verdict. Pure.
 
 pub(crate) mod pause;
+pub(crate) mod policy;
 pub(crate) mod replication;
 pub(crate) mod scheduling;
 #[cfg(test)]

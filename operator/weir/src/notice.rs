@@ -172,18 +172,22 @@ pub fn dead_letter_notes(report: &Report) -> Vec<String> {
     notes.collect()
 }
 
-/// Blocked keys and manual pauses of ready Consumers, and why their delivery is held back.
+/// Blocked keys, held-back delivery, manual pauses and incomplete policies of ready resources.
 pub fn scheduling_notes(report: &Report) -> Vec<String> {
-    let notes = report.outcomes.iter().filter_map(|outcome| {
-        let mut conditions = outcome.sync().conditions.iter();
-        let found = conditions.rfind(|found| {
-            [DELIVERY_BLOCKED, api::status::MANUALLY_PAUSED].contains(&found.type_.as_str())
-                && found.status == "True"
-        })?;
-        let note = format!("{}: {}", outcome.id, found.message);
-        outcome.error.is_none().then_some(note)
-    });
-    notes.collect()
+    let types = [
+        DELIVERY_BLOCKED,
+        api::status::MANUALLY_PAUSED,
+        api::status::POLICY_INCOMPLETE,
+    ];
+    let mut notes = Vec::new();
+    for outcome in report.outcomes.iter().filter(|it| it.error.is_none()) {
+        for found in &outcome.sync().conditions {
+            if types.contains(&found.type_.as_str()) && found.status == "True" {
+                notes.push(format!("{}: {}", outcome.id, found.message));
+            }
+        }
+    }
+    notes
 }
 
 /// Quotes a path for a command that is pasted into a shell.

@@ -33,6 +33,8 @@ pub(super) struct FakeBroker {
     /// The configurations by `STREAM` or `STREAM.CONSUMER`.
     configs: Mutex<BTreeMap<String, Value>>,
     pub(super) policies: Mutex<BTreeMap<String, Value>>,
+    /// The infos in every stream's listing of consumers.
+    pub(super) listed_consumers: Mutex<Vec<Value>>,
     scheduling: Mutex<Value>,
     /// The `config` of the JetStream report.
     capacity: Mutex<Value>,
@@ -54,6 +56,7 @@ impl FakeBroker {
             deletions: Mutex::default(),
             configs: Mutex::default(),
             policies: Mutex::default(),
+            listed_consumers: Mutex::default(),
             scheduling: Mutex::default(),
             capacity: Mutex::default(),
         }
@@ -178,6 +181,11 @@ impl FakeBroker {
                     .to_string()
                     .into_bytes()
             }
+            ["$JS", "API", "CONSUMER", "LIST", _] => {
+                let consumers = self.listed_consumers.lock().clone();
+                let page = json!({"total": consumers.len(), "consumers": consumers});
+                page.to_string().into_bytes()
+            }
             ["$JS", "API", "POLICY", request @ ..] => {
                 self.policy(request, payload).to_string().into_bytes()
             }
@@ -205,7 +213,9 @@ impl FakeBroker {
     fn list(&self, offset: u64) -> Value {
         let configs = self.configs.lock();
         let streams = configs.iter().filter(|(name, _)| !name.contains('.'));
-        let state = json!({"bytes": 0, "messages": self.messages.load(Ordering::Relaxed)});
+        let messages = self.messages.load(Ordering::Relaxed);
+        let consumers = self.listed_consumers.lock().len();
+        let state = json!({"bytes": 0, "messages": messages, "consumer_count": consumers});
         let infos = streams.map(|(_, config)| self.info(config, &state));
         let infos: Vec<Value> = infos.collect();
         let page: Vec<&Value> = infos.iter().skip(offset as usize).take(2).collect();

@@ -114,3 +114,57 @@ fn retry_delays_become_go_durations() {
     let settings = json!({"weir.dev/retry-min": "1s", "weir.dev/retry-max": "24h0m0s"});
     assert_eq!(stored(&world)["settings"], settings);
 }
+
+/// Gives the broker a stream `JOBS`, whose consumer `c` follows the policy `jobs`.
+fn show_consumer(world: &World, mut metadata: Value, dead_letters: u64) {
+    metadata["weir.dev/policy"] = "jobs".into();
+    let info = json!({"name": "c", "config": {"metadata": metadata}, "dead_letter": {"pending": dead_letters}});
+    world.broker.restore("JOBS", json!({"name": "JOBS"}));
+    *world.broker.listed_consumers.lock() = vec![info];
+}
+
+fn incomplete(report: &Report, kind: Kind) -> Option<String> {
+    crate::status::policy::reported(Some(only(report, kind).sync()))
+}
+
+#[test]
+fn a_policy_reports_where_it_is_not_in_effect() {
+    let world = World::new();
+    let set = resources(&[("shop/p", DEAD_LETTERS)]);
+    world.pass(&set);
+    show_consumer(&world, json!({"weir.dev/policy-error": "key: cause"}), 0);
+    let report = world.pass(&set);
+    assert!(report.is_synced());
+    assert_eq!(
+        incomplete(&report, Kind::Policy).as_deref(),
+        Some("not fully in effect on consumer c of stream JOBS: key: cause")
+    );
+
+    show_consumer(&world, json!({}), 0);
+    world.clock.fetch_add(60, Ordering::Relaxed);
+    assert_eq!(incomplete(&world.pass(&set), Kind::Policy), None);
+}
+
+#[test]
+fn streams_and_consumers_report_a_policy_that_is_not_in_effect() {
+    let world = World::new();
+    let set = read(
+        &(document("Account", "shop/a", "jetstreamLimits: {fileStore: 1Gi}")
+            + &document("Stream", "shop/s", "accountRef: {name: a}, name: S")
+            + &document("Consumer", "shop/c", "streamRef: {name: s}, name: c")),
+    );
+    let before = world.pass(&set);
+    for (kind, name) in [(Kind::Stream, "S"), (Kind::Consumer, "S.c")] {
+        assert_eq!(incomplete(&before, kind), None);
+        let mut metadata = world.broker.config(name)["metadata"].clone();
+        metadata["weir.dev/policy"] = "jobs".into();
+        metadata["weir.dev/policy-error"] = "key: cause".into();
+        world.broker.meddle(name, "metadata", metadata);
+        let report = world.pass(&set);
+        assert!(report.is_synced(), "{report:?}");
+        assert_eq!(
+            incomplete(&report, kind).as_deref(),
+            Some("policy jobs is not fully in effect: key: cause")
+        );
+    }
+}
