@@ -2,16 +2,19 @@
 
 use api::{FieldDiff, Reason, Resource, ResourceId};
 use client::policies::{delete_request, put_request};
-use jetstream_api::policy::Policy;
+use jetstream_api::keys::DEAD_LETTER_STREAM;
+use jetstream_api::policy::{Policy, pattern};
 use serde_json::{Value, json};
 
 use crate::broker::{RequestError, call};
+use crate::objection::{Objection, check_deletion};
 use crate::observe::{Freshness, Observer};
 use crate::owner::{Mark, OwnerId};
+use crate::permit::{Loss, check};
 use crate::report::Action;
 use crate::set::{Lookup, Selection, account_id};
 use crate::status::Verdict;
-use crate::validate::ValidatedPolicy;
+use crate::validate::{Address, Approval, ValidatedPolicy};
 
 /// Changes a policy on the servers, on behalf of one resource.
 #[derive(Clone, Copy)]
@@ -86,6 +89,16 @@ impl PolicySession<'_> {
             Some(found) if self.is_abandoned(found) => Action::Adopted,
             Some(found) => return Ok((Verdict::Conflict(conflict(found)), diff)),
         };
+        if let Some(found) = &found
+            && let Some(loss) = self.lost_dead_letters(found, Some(desired)).await?
+        {
+            let approval = Approval::of(self.resource);
+            let change = json!([self.resource.id().to_string(), approval.generation, diff]);
+            let change = Approval::of_loss(&change.to_string());
+            if let Err(message) = check(Loss::Unrequested(loss), &change, &approval) {
+                return Ok((Verdict::stalled(Reason::ApprovalNeeded, &message), diff));
+            }
+        }
         self.change(name, &put_request(name), &json!(desired))
             .await?;
         Ok((Verdict::Changed(action), diff))
@@ -94,17 +107,42 @@ impl PolicySession<'_> {
     async fn delete(self, desired: &Policy, account: &ResourceId) -> Result<Verdict, RequestError> {
         let name = &desired.name;
         let found = self.observer.policy(name, Freshness::Now).await?;
-        if found.is_none_or(|found| found.owner != desired.owner) {
+        let Some(found) = found.filter(|found| found.owner == desired.owner) else {
             return Ok(Verdict::Gone(None));
-        }
+        };
         if let Some(heir) = self.heir(name, account) {
             let message =
                 format!("policy {name} was not deleted: {heir} names it too, and takes it over");
             return Ok(Verdict::Skipped(message));
         }
+        let loss = self.lost_dead_letters(&found, None).await?;
+        if let Err(verdict) = check_deletion(self.resource, 0, loss.map(Objection::data)) {
+            return Ok(verdict);
+        }
         self.change(name, &delete_request(name), &Value::Null)
             .await?;
         Ok(Verdict::Gone(Some(Action::Deleted)))
+    }
+
+    /// Describes a consumer whose waiting dead letters would have no stream, if `next` or nothing replaced the policy.
+    async fn lost_dead_letters(
+        self,
+        found: &Policy,
+        next: Option<&Policy>,
+    ) -> Result<Option<String>, RequestError> {
+        let has_target = |policy: &Policy| policy.settings.contains_key(DEAD_LETTER_STREAM);
+        let next = next.filter(|it| has_target(it));
+        let keeps_all =
+            next.is_some_and(|it| it.streams == found.streams && it.consumers == found.consumers);
+        if !has_target(found) || keeps_all {
+            return Ok(None);
+        }
+        let matched = self.observer.matched_by(found, Freshness::Now).await?;
+        let mut waiting = matched.iter().filter(|it| it.dependent_dead_letters > 0);
+        let lost = waiting.find(|it| !next.is_some_and(|next| matches_consumer(next, &it.address)));
+        Ok(lost.map(|it| {
+            format!("{} would lose its dead-letter stream, and with it the dead letters that it has yet to copy", it.address)
+        }))
     }
 
     /// A live Policy that names the same policy, as after a rename.
@@ -157,6 +195,13 @@ impl PolicySession<'_> {
         let Observer { broker, caller, .. } = self.observer;
         call(broker, caller, &self.observer.subject(request), body).await
     }
+}
+
+fn matches_consumer(policy: &Policy, address: &Address) -> bool {
+    let Address::Consumer { stream, name } = address else {
+        return false;
+    };
+    pattern::matches(&policy.streams, stream) && pattern::matches(&policy.consumers, name)
 }
 
 fn conflict(found: &Policy) -> String {

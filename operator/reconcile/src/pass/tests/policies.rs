@@ -168,3 +168,40 @@ fn streams_and_consumers_report_a_policy_that_is_not_in_effect() {
         );
     }
 }
+
+#[test]
+fn a_change_that_strands_dead_letters_needs_approval() {
+    let before = resources(&[("shop/p", DEAD_LETTERS)]);
+    for (fields, strands) in [
+        (Some("consumers: '*'"), true),
+        (Some("consumers: other, deadLetter: {stream: FAILED}"), true),
+        (Some("consumers: 'c*', deadLetter: {stream: FAILED}"), false),
+        (Some("consumers: '*', deadLetter: {stream: OTHER}"), false),
+        (None, true),
+    ] {
+        for waiting in [0, 3] {
+            let world = World::new();
+            world.pass(&before);
+            let original = stored(&world);
+            show_consumer(&world, json!({}), waiting);
+            let mut after = resources(fields.map(|it| ("shop/p", it)).as_slice());
+            for removed in after.removed_since(&before, Timestamp::UNIX_EPOCH) {
+                after.insert(removed);
+            }
+            let report = world.pass(&after);
+            let outcome = only(&report, Kind::Policy);
+            if strands && waiting > 0 {
+                assert_eq!(reason(outcome), "ApprovalNeeded", "{fields:?}");
+                assert_eq!(stored(&world), original);
+                let error = outcome.error.as_ref().expect("a message");
+                let change = error.rsplit(' ').next().expect("an id");
+                let mut approved = after.get(&outcome.id).expect("it exists").clone();
+                approved.metadata_mut().annotations =
+                    Some([(api::APPROVE_ANNOTATION.to_owned(), change.to_owned())].into());
+                after.insert(approved);
+                world.pass(&after);
+            }
+            assert_ne!(stored(&world), original, "{fields:?}");
+        }
+    }
+}
