@@ -70,12 +70,10 @@ pub fn has_fence_notes(source: &StreamInfo) -> bool {
     source.config.metadata.contains_key(SUBJECTS_KEY)
 }
 
-/// Weir removes its keys only if a request gives them an empty value, which nats-server would store.
+/// For Weir, which keeps the notes that [`unfenced`] omits. See [`client::settings`].
 pub fn with_empty_fence_notes(source: &StreamInfo) -> Value {
-    let mut config = unfenced(source);
-    config["metadata"][SUBJECTS_KEY] = "".into();
-    config["metadata"][DIRECT_KEY] = "".into();
-    config
+    let notes = [SUBJECTS_KEY, DIRECT_KEY].map(str::to_owned);
+    client::settings::removing(&unfenced(source), &notes)
 }
 
 /// The source's configuration from before it was fenced.

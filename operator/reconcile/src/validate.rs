@@ -20,7 +20,7 @@ use crate::dereference::{AckCeilings, Place, References};
 
 pub(crate) use account::{Exporter, Rotation, Signing, ValidatedAccount, export_kind};
 pub(crate) use consumer::{complete as complete_consumer, follow_stream_replicas};
-pub(crate) use policy::{ARCHIVE_AFTER, ValidatedPolicy, settings as policy_settings};
+pub(crate) use policy::{ValidatedPolicy, settings as policy_settings};
 pub use user::user_limits;
 pub(crate) use user::{Life, Proof, ValidatedUser, check_size};
 

@@ -29,6 +29,8 @@ pub const POLICY_RECORD: [&str; 4] = [POLICY, POLICY_KEYS, POLICY_ERROR, POLICY_
 pub const DENY_DELETE: &str = "weir.dev/deny-delete";
 /// If this is `true` in a policy, the stream cannot be purged.
 pub const DENY_PURGE: &str = "weir.dev/deny-purge";
+/// The age at which a stream's messages are archived.
+pub const ARCHIVE_AFTER: &str = "weir.archive.after";
 
 /// If this is `true`, a stream's replicas serve direct gets without contacting the leader.
 pub const STALE_READS: &str = "weir.dev/stale-reads";

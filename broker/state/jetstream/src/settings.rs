@@ -7,7 +7,7 @@ mod layers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use layers::Layers;
+use layers::{Layers, listed_keys};
 
 use crate::dead_letter::refusal;
 use crate::error::ApiError;
@@ -31,7 +31,7 @@ pub fn merge(stored: Option<&Metadata>, requested: Metadata) -> Result<Metadata,
         .get(keys::POLICY_KEYS)
         .cloned()
         .unwrap_or_default();
-    let echoed = BTreeSet::from_iter(echoed.split(',').filter(|key| keys::is_weir(key)));
+    let echoed = BTreeSet::from_iter(listed_keys(&echoed));
     for (key, value) in requested {
         if value.is_empty() && keys::is_weir(&key) {
             layers.own.remove(&key);

@@ -2,7 +2,7 @@
 
 use api::Kind;
 use client::policies::{LIST, PROBE_TIMEOUT};
-use jetstream_api::keys::{DENY_DELETE, DENY_PURGE};
+use jetstream_api::keys::{ARCHIVE_AFTER, DENY_DELETE, DENY_PURGE};
 use jetstream_api::policy::Policy;
 use serde_json::{Map, Value, json};
 
@@ -10,7 +10,7 @@ use super::{Export, Exported, Names, spec, unreadable};
 use crate::broker::RequestError;
 use crate::observe::{Observer, POLICY_PAGES_MAX};
 use crate::policies::differences;
-use crate::validate::{ARCHIVE_AFTER, policy_settings};
+use crate::validate::policy_settings;
 
 /// The fields that a Policy shares with a Stream or a Consumer.
 const SHARED_FIELDS: [&str; 5] = [

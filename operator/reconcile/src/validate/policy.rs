@@ -5,14 +5,13 @@ use std::collections::BTreeMap;
 use api::consumer::Retry;
 use api::{PolicySpec, Resource};
 use jetstream_api::keys::{
-    DEAD_LETTER_EXPIRED, DEAD_LETTER_STREAM, DEAD_LETTERS_FROM, DENY_DELETE, DENY_PURGE,
+    ARCHIVE_AFTER, DEAD_LETTER_EXPIRED, DEAD_LETTER_STREAM, DEAD_LETTERS_FROM, DENY_DELETE,
+    DENY_PURGE,
 };
 use jetstream_api::policy::Policy;
 
 use super::{Invalid, invalid, stream_rates};
 use crate::dereference::{AccountPlace, Place, References};
-
-pub(crate) const ARCHIVE_AFTER: &str = "weir.archive.after";
 
 /// The desired state of a policy.
 #[derive(Clone, Debug)]

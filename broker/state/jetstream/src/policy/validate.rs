@@ -22,7 +22,7 @@ const STREAM_SETTINGS: &[&str] = &[
     keys::DENY_DELETE,
     keys::DENY_PURGE,
     keys::LEASES,
-    "weir.archive.after",
+    keys::ARCHIVE_AFTER,
 ];
 
 /// Checks a policy's name and patterns, and that its settings suit at least one stream or consumer.

@@ -14,6 +14,11 @@ pub(super) struct Layers {
     pub error: Option<String>,
 }
 
+/// The keys in a value of [`keys::POLICY_KEYS`].
+pub(super) fn listed_keys(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').filter(|key| keys::is_weir(key))
+}
+
 impl Layers {
     pub(super) fn of(metadata: &Metadata) -> Layers {
         let mut own = metadata.clone();
@@ -21,8 +26,9 @@ impl Layers {
         let error = own.remove(keys::POLICY_ERROR);
         let listed = own.remove(keys::POLICY_KEYS).unwrap_or_default();
         let overridden = own.remove(keys::POLICY_OVERRIDDEN).unwrap_or_default();
-        let listed = listed.split(',').filter(|key| keys::is_weir(key));
-        let from_policy = listed.filter_map(|key| own.remove_entry(key)).collect();
+        let from_policy = listed_keys(&listed)
+            .filter_map(|key| own.remove_entry(key))
+            .collect();
         own.extend(serde_json::from_str::<Metadata>(&overridden).unwrap_or_default());
         Layers {
             own,
