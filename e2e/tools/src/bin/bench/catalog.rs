@@ -10,11 +10,13 @@ use crate::workloads::applications::{self, SINGLE};
 use crate::workloads::floods::{FLOOD_RATE, Flood, RATE_LIMITS, publish_during};
 use crate::workloads::floor::{self, Storing};
 use crate::workloads::flow::{self, Flow, LinkKind};
+use crate::workloads::leases::{self, Renewal};
 use crate::workloads::lifecycle::{self, CREATE, FAILOVER, RESTART, STOP};
 use crate::workloads::reads::{self, Encoding, Reader};
+use crate::workloads::retries::{self, BYSTANDER_RATE, Delay, GROWTH, NAK_CPU, REDELIVERY};
 use crate::workloads::{
-    accounts, connections, disk, interest, leaves, mqtt, offered, ordering, retention, size,
-    streams, tasks,
+    accounts, connections, disk, interest, leaves, mqtt, offered, ordering, policies, retention,
+    size, streams, tasks,
 };
 
 /// One table.
@@ -105,6 +107,19 @@ pub fn sections() -> Vec<Section> {
             &[CPU, RATE],
             ordering(),
         ),
+        section(
+            "policies",
+            "Policies",
+            &[CPU, RATE, MEMORY, RESTART],
+            policies(),
+        ),
+        section(
+            "retries",
+            "Delayed retries",
+            &[NAK_CPU, GROWTH, BYSTANDER_RATE, REDELIVERY],
+            retries(),
+        ),
+        section("leases", "Leases", &[CPU, RATE], leases()),
         section(
             "flood",
             "Floods",
@@ -464,6 +479,54 @@ fn ordering() -> Vec<Row> {
         .without_reference(),
         shared("new tenant behind 1,000,000 messages", ordering::new_tenant).without_reference(),
     ]
+}
+
+fn policies() -> Vec<Row> {
+    const COUNT: usize = 10_000;
+    let with = |replicas: usize| {
+        fresh(
+            format!("R{replicas}, 10,000 consumers, 10,000 policies"),
+            move |t| policies::with_policies(t, replicas, t.size(COUNT)),
+        )
+        .without_reference()
+    };
+    let without = |replicas: usize| {
+        fresh(
+            format!("R{replicas}, 10,000 consumers, no policy"),
+            move |t| policies::without_policies(t, replicas, t.size(COUNT)),
+        )
+    };
+    vec![with(1), without(1), with(3), without(3).without_reference()]
+}
+
+fn retries() -> Vec<Row> {
+    let row = |name: &str, replicas: usize, count: usize| {
+        fresh(name, move |t| {
+            retries::delayed(t, replicas, t.size(count), Delay::Policy)
+        })
+        .against(move |_| {
+            Ok(Box::new(move |t: &Target| {
+                retries::delayed(t, replicas, t.size(count), Delay::Nak)
+            }))
+        })
+    };
+    vec![
+        row("R1, 10,000 retries", 1, 10_000),
+        row("R1, 1,000,000 retries", 1, 1_000_000).without_reference(),
+        row("R3, 1,000,000 retries", 3, 1_000_000).without_reference(),
+    ]
+}
+
+fn leases() -> Vec<Row> {
+    let rows = |replicas: usize| {
+        let renew = |renewal| move |t: &Target| leases::renew(t, replicas, renewal);
+        [
+            shared(format!("R{replicas} renewal"), renew(Renewal::Update))
+                .against(renew(Renewal::UpdateWithTtl)),
+            shared(format!("R{replicas} touch"), renew(Renewal::Touch)).without_reference(),
+        ]
+    };
+    [1, 3].into_iter().flat_map(rows).collect()
 }
 
 fn floods() -> Vec<Row> {

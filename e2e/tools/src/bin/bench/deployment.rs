@@ -15,6 +15,8 @@ pub const VALUE: &[u8] = &[b'x'; 128];
 pub const WINDOW: usize = 500;
 /// API requests in flight.
 pub const API_WINDOW: usize = 32;
+/// Jobs in one call of [`publish_fetch_and_ack`]. It is below the default limit on a consumer's waiting pulls.
+pub const JOBS_IN_FLIGHT: usize = 100;
 pub const SECOND_NS: u64 = 1_000_000_000;
 /// A cluster that has no leader yet may drop a request.
 const FORMING_TIMEOUT: Duration = Duration::from_millis(500);
@@ -137,5 +139,27 @@ pub fn create_consumers(
 pub fn delete_consumers(client: &mut Client, count: usize) -> Outcome<usize> {
     client.pipeline(0..count, API_WINDOW, |client, number| {
         client.queue_request(format_args!("$JS.API.CONSUMER.DELETE.S.C{number}"), b"")
+    })
+}
+
+/// For each number, publishes a job to `s.<number>`, fetches it from `C<number>` and acknowledges it.
+pub fn publish_fetch_and_ack(client: &mut Client, consumers: &[usize]) -> Outcome<usize> {
+    client.pipeline(consumers.iter().copied(), WINDOW, |client, number| {
+        client.queue_request(format_args!("s.{number}"), VALUE)
+    })?;
+    fetch_and_ack(client, consumers)
+}
+
+/// Fetches one message from `C<number>` for each number, and waits until the acks are confirmed.
+pub fn fetch_and_ack(client: &mut Client, consumers: &[usize]) -> Outcome<usize> {
+    for number in consumers {
+        client.queue_api(format_args!("CONSUMER.MSG.NEXT.S.C{number}"), &json!(1));
+    }
+    let mut acks = Vec::new();
+    for _ in consumers {
+        acks.push(client.message()?.reply_subject().ok_or("no job")?);
+    }
+    client.pipeline(0..acks.len(), WINDOW, |client, index| {
+        client.queue_request(&acks[index], b"")
     })
 }

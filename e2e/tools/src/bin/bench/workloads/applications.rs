@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 use super::scatter;
 use crate::client::Client;
 use crate::deployment::{
-    Deployment, SECOND_NS, VALUE, WINDOW, bucket, create_consumers, deploy, durable, fill, ordered,
+    Deployment, SECOND_NS, VALUE, WINDOW, bucket, create_consumers, deploy, durable, fetch_and_ack,
+    fill, ordered,
 };
 use crate::figures::{CPU, Figures, Metric, SECONDS};
 use crate::measure::{cost, cpu_seconds, for_a_round, memory, settle};
@@ -117,17 +118,9 @@ pub fn queue(target: &Target, replicas: usize, size: usize) -> Outcome<Round> {
     client.pipeline(0..100 * tenants, WINDOW, job)?;
     create_consumers(&mut client, tenants, |n| durable(n, &format!("s.{n}.>")))?;
     rounds(servers, client, move |client, numbers| {
-        let count = client.pipeline(numbers.clone(), WINDOW, job)?;
-        for tenant in numbers.map(|number| scatter(number, tenants)) {
-            client.queue_api(format_args!("CONSUMER.MSG.NEXT.S.C{tenant}"), &json!(1));
-        }
-        let mut acks = Vec::new();
-        for _ in 0..count {
-            acks.push(client.message()?.reply_subject().ok_or("no job")?);
-        }
-        client.pipeline(0..count, WINDOW, |client, index| {
-            client.queue_request(&acks[index], b"")
-        })
+        client.pipeline(numbers.clone(), WINDOW, job)?;
+        let consumers = Vec::from_iter(numbers.map(|number| scatter(number, tenants)));
+        fetch_and_ack(client, &consumers)
     })
 }
 
