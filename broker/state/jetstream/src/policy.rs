@@ -1,6 +1,7 @@
 //! The rules of policies: which are valid, and which one a stream or consumer gets. [`crate::settings`] applies it.
 
 mod set;
+mod ties;
 mod validate;
 
 pub use jetstream_api::policy::*;

@@ -32,6 +32,11 @@ pub fn overlap(one: &str, other: &str) -> bool {
     }
 }
 
+/// The texts with which every matching name begins and ends. A plain name is its own beginning.
+pub fn ends(pattern: &str) -> [&str; 2] {
+    parts(pattern).map_or([pattern, ""], |(head, _, tail)| [head, tail])
+}
+
 /// Orders patterns from general to specific: by their fixed characters, and a plain name last.
 pub fn specificity(pattern: &str) -> (bool, usize) {
     let fixed = pattern.chars().filter(|it| *it != '*').count();

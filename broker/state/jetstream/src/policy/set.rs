@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::ties::{TieIndex, is_tie, specificity};
 use super::{Policy, is_internal, pattern};
 use crate::dead_letter::refusal;
 use crate::error::ApiError;
@@ -25,6 +26,7 @@ pub struct PolicySet {
     by_name: BTreeMap<String, Policy>,
     /// By the anchor of the stream pattern.
     index: BTreeMap<String, ByConsumer>,
+    ties: TieIndex,
     memory_bytes: u64,
 }
 
@@ -32,19 +34,6 @@ pub struct PolicySet {
 pub fn memory_bytes(policy: &Policy) -> u64 {
     let texts = crate::json::to_vec(policy).len() * COPIES;
     (POLICY_BYTES + policy.settings.len() * SETTING_BYTES + texts) as u64
-}
-
-/// The stream pattern decides first, and then the consumer pattern.
-fn specificity(policy: &Policy) -> [(bool, usize); 2] {
-    [&policy.streams, &policy.consumers].map(|it| pattern::specificity(it))
-}
-
-/// Whether two policies can match the same stream or consumer, and neither is more specific.
-fn is_tie(one: &Policy, other: &Policy) -> bool {
-    one.consumers.is_empty() == other.consumers.is_empty()
-        && pattern::overlap(&one.streams, &other.streams)
-        && pattern::overlap(&one.consumers, &other.consumers)
-        && specificity(one) == specificity(other)
 }
 
 impl PolicySet {
@@ -72,7 +61,9 @@ impl PolicySet {
                 "the account has reached its limit of {MAX_POLICIES} policies"
             )));
         }
-        let mut others = self.iter().filter(|other| other.name != policy.name);
+        let candidates = self.ties.candidates(policy).into_iter();
+        let names = candidates.filter(|name| **name != policy.name);
+        let mut others = names.filter_map(|name| self.get(name));
         match others.find(|other| is_tie(policy, other)) {
             Some(other) => Err(refusal(format!(
                 "policy {} can match the same names and is equally specific; change the patterns of one of them",
@@ -89,6 +80,7 @@ impl PolicySet {
         let by_consumer = self.index.entry(streams).or_default();
         let names = by_consumer.entry(consumers).or_default();
         names.insert(policy.name.clone());
+        self.ties.insert(&policy);
         self.memory_bytes += memory_bytes(&policy);
         self.by_name.insert(policy.name.clone(), policy);
     }
@@ -97,6 +89,7 @@ impl PolicySet {
         let Some(policy) = self.by_name.remove(name) else {
             return;
         };
+        self.ties.remove(&policy);
         self.memory_bytes -= memory_bytes(&policy);
         let streams = pattern::anchor(&policy.streams);
         let consumers = pattern::anchor(&policy.consumers);

@@ -99,6 +99,38 @@ fn a_tie_is_refused() {
 }
 
 #[test]
+fn every_tie_is_found() {
+    let patterns = texts("ab*", 3);
+    let mut all = Vec::new();
+    for streams in &patterns {
+        for consumers in ["", "a", "*", "a*", "b*", "*a", "*a*"] {
+            all.push(policy(streams, consumers));
+        }
+    }
+    for one in &all {
+        let mut set = PolicySet::default();
+        set.insert(one.clone());
+        for other in all.iter().filter(|other| other.name != one.name) {
+            let is_refused = set.check_put(other).is_err();
+            assert_eq!(is_refused, ties::is_tie(one, other), "{one:?} {other:?}");
+        }
+    }
+}
+
+#[test]
+fn a_new_policy_is_not_compared_with_others_of_its_form() {
+    for form in ["c#", "c#_*", "*_c#", "c*#"] {
+        let numbered = |number: usize| policy("S*", &form.replace('#', &number.to_string()));
+        let mut index = ties::TieIndex::default();
+        for number in 0..1000 {
+            assert!(index.candidates(&numbered(number)).is_empty(), "{form}");
+            index.insert(&numbered(number));
+        }
+        assert_eq!(index.candidates(&numbered(7)), [&numbered(7).name]);
+    }
+}
+
+#[test]
 fn a_full_set_visits_few_policies_and_takes_no_more() {
     let mut set = PolicySet::default();
     for number in 0..MAX_POLICIES / 4 {
