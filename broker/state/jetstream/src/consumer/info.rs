@@ -30,13 +30,17 @@ pub fn describe<Cluster>(
 ) -> ConsumerInfo<Cluster> {
     let paused = config.is_paused(now_ns);
     let until_ns = config.pause_until.map_or(now_ns, |until| until.0);
+    let ack_floor = match state.lanes().is_some() && config.scheduling().is_some() {
+        true => state.ack_floor(),
+        false => state.ack_floor_in_stream_order(),
+    };
     ConsumerInfo {
         stream_name: names.0.to_owned(),
         name: names.1.to_owned(),
         created,
         config: Some(config.clone()),
         delivered: sequence_info(state.delivered(), live.last_delivered_ns),
-        ack_floor: sequence_info(state.ack_floor(), live.last_acked_ns),
+        ack_floor: sequence_info(ack_floor, live.last_acked_ns),
         num_ack_pending: (state.pending().len() + state.redriven_in_flight()) as u64,
         // With `max_deliver` 1, exhausted messages were never redelivered, so they are not counted.
         num_redelivered: if config.max_deliver == 1 {

@@ -171,10 +171,22 @@ impl State {
     /// The position up to which everything is acknowledged. With lanes this scans all pending messages, because
     /// delivery order then differs from stream order.
     pub fn ack_floor(&self) -> SequencePair {
+        self.ack_floor_among(self.pending.len())
+    }
+
+    /// The ack floor of a consumer without scheduling settings. Its delayed retries give it lanes, but its first pending
+    /// message was delivered first, so this needs no scan.
+    pub(super) fn ack_floor_in_stream_order(&self) -> SequencePair {
+        self.ack_floor_among(1)
+    }
+
+    /// The ack floor, given that the earliest delivery is among the first `count` pending messages.
+    fn ack_floor_among(&self, count: usize) -> SequencePair {
         if self.lanes.is_none() {
             return self.ack_floor;
         }
-        let first_delivery = self.pending.values().map(|it| it.consumer_seq).min();
+        let first_pending = self.pending.values().take(count);
+        let first_delivery = first_pending.map(|it| it.consumer_seq).min();
         SequencePair {
             consumer_seq: below(first_delivery, self.delivered.consumer_seq),
             stream_seq: self.ack_floor_seq(),

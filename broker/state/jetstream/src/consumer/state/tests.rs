@@ -339,3 +339,21 @@ fn terminations_with_the_longest_reasons_are_taken_in_batches_that_fit_any_comma
         assert!(batch.encode().len() < SMALLEST_COMMAND_BYTES / 2);
     }
 }
+
+#[test]
+fn delayed_retries_need_no_scan_for_the_ack_floor() {
+    let delayed = |stream_seq| Fact::Held {
+        stream_seq,
+        hold: Some(Hold::Delayed),
+    };
+    let again = Fact::Redelivered {
+        stream_seq: 2,
+        consumer_seq: 5,
+        deliveries: 2,
+        time_ns: 0,
+    };
+    let facts = [delivered(1, 1, 4), delayed(2), delayed(3), acked(1), again];
+    let (state, _) = apply(AckPolicy::Explicit, &facts);
+    assert_eq!(state.ack_floor(), pair(1, 1));
+    assert_eq!(state.ack_floor_in_stream_order(), pair(1, 1));
+}
