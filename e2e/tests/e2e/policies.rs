@@ -220,6 +220,10 @@ async fn bad_policies_are_refused() {
     ] {
         api.refuses("POLICY.PUT.second", policy, reason).await;
     }
+    for (name, total) in [("first", 1), ("second", 0)] {
+        let named = api.ok("POLICY.LIST", json!({"name": name})).await;
+        assert_eq!(named["total"], total, "{name}");
+    }
     let list = api.ok("POLICY.LIST", json!({})).await;
     assert_eq!(
         list["policies"],

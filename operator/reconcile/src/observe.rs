@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use client::{ConsumerInfo, Pager, StreamInfo};
-use jetstream_api::policy::Policy;
+use jetstream_api::policy::{Policy, PolicyList};
 use k8s_openapi::jiff::Timestamp;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -20,8 +20,6 @@ use crate::validate::Address;
 const REQUESTS_BEFORE_LIST: u32 = 16;
 /// The most pages of one listing. A page holds 256 streams.
 const PAGES_MAX: usize = 64;
-/// The most pages of a listing of policies, which must be complete.
-pub(crate) const POLICY_PAGES_MAX: usize = 10_000;
 
 /// Reads assets as one caller within one JetStream domain.
 #[derive(Clone, Copy)]
@@ -85,8 +83,6 @@ struct Listing {
     assets: HashMap<Option<String>, matched::Listed>,
     /// Stream infos by name. They are kept as JSON text, because a parsed value takes several times as much memory.
     streams: Option<HashMap<String, Box<str>>>,
-    /// The policies by name, and when they were listed.
-    policies: Option<(Timestamp, HashMap<String, Policy>)>,
 }
 
 impl Listings {
@@ -142,35 +138,13 @@ impl Observer<'_> {
         }
     }
 
-    /// The policy of this name, or `None` if there is none. The API has no request for a single one.
-    pub(crate) async fn policy(
-        &self,
-        name: &str,
-        freshness: Freshness,
-    ) -> Result<Option<Policy>, RequestError> {
-        let listing = self.listing();
-        if freshness == Freshness::Listed
-            && let Some((since, policies)) = &listing.lock().await.policies
-            && self.now.duration_since(*since).unsigned_abs() < self.listings.age_max
-        {
-            return Ok(policies.get(name).cloned());
-        }
-        let all: Vec<Policy> = self
-            .list_pages(client::policies::LIST, "policies", POLICY_PAGES_MAX)
-            .await?;
-        let all: HashMap<String, Policy> =
-            all.into_iter().map(|it| (it.name.clone(), it)).collect();
-        let found = all.get(name).cloned();
-        listing.lock().await.policies = Some((self.now, all));
-        Ok(found)
-    }
-
-    /// Removes a policy from the cached listing, because it is about to change.
-    pub(crate) async fn invalidate_policy(&self, name: &str) {
-        let listing = self.listing();
-        if let Some((_, policies)) = &mut listing.lock().await.policies {
-            policies.remove(name);
-        }
+    /// The policy of this name, or `None` if there is none.
+    pub(crate) async fn policy(&self, name: &str) -> Result<Option<Policy>, RequestError> {
+        let request = client::policies::LIST;
+        let filter = json!({ "name": name });
+        let page = call(self.broker, self.caller, &self.subject(request), &filter).await?;
+        let page: PolicyList = client::decode(request, page)?;
+        Ok(page.policies.into_iter().find(|it| it.name == name))
     }
 
     async fn listed(&self, name: &str) -> Result<Option<Value>, RequestError> {

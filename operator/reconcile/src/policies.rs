@@ -70,13 +70,9 @@ impl PolicySession<'_> {
 
     async fn apply(self, desired: &Policy) -> Result<(Verdict, Vec<FieldDiff>), RequestError> {
         let name = &desired.name;
-        let mut found = None;
-        // The listing may be stale, so the policy is observed again before it is changed.
-        for freshness in [Freshness::Listed, Freshness::Now] {
-            found = self.observer.policy(name, freshness).await?;
-            if found.as_ref() == Some(desired) {
-                return Ok((Verdict::Synced, Vec::new()));
-            }
+        let found = self.observer.policy(name).await?;
+        if found.as_ref() == Some(desired) {
+            return Ok((Verdict::Synced, Vec::new()));
         }
         let diff = found.as_ref().map(|found| differences(desired, found));
         let diff = diff.unwrap_or_default();
@@ -99,14 +95,13 @@ impl PolicySession<'_> {
                 return Ok((Verdict::stalled(Reason::ApprovalNeeded, &message), diff));
             }
         }
-        self.change(name, &put_request(name), &json!(desired))
-            .await?;
+        self.call(&put_request(name), &json!(desired)).await?;
         Ok((Verdict::Changed(action), diff))
     }
 
     async fn delete(self, desired: &Policy, account: &ResourceId) -> Result<Verdict, RequestError> {
         let name = &desired.name;
-        let found = self.observer.policy(name, Freshness::Now).await?;
+        let found = self.observer.policy(name).await?;
         let Some(found) = found.filter(|found| found.owner == desired.owner) else {
             return Ok(Verdict::Gone(None));
         };
@@ -119,8 +114,7 @@ impl PolicySession<'_> {
         if let Err(verdict) = check_deletion(self.resource, 0, loss.map(Objection::data)) {
             return Ok(verdict);
         }
-        self.change(name, &delete_request(name), &Value::Null)
-            .await?;
+        self.call(&delete_request(name), &Value::Null).await?;
         Ok(Verdict::Gone(Some(Action::Deleted)))
     }
 
@@ -147,7 +141,7 @@ impl PolicySession<'_> {
 
     /// A live Policy that names the same policy, as after a rename.
     fn heir(self, name: &str, account: &ResourceId) -> Option<ResourceId> {
-        let members = self.lookup.select(Selection::MembersOf(account));
+        let members = self.lookup.select(Selection::PoliciesNamed(name));
         let heir = members.iter().find(|member| {
             let Resource::Policy(policy) = member else {
                 return false;
@@ -184,11 +178,6 @@ impl PolicySession<'_> {
             };
         }
         Verdict::of_request(error)
-    }
-
-    async fn change(self, name: &str, request: &str, body: &Value) -> Result<(), RequestError> {
-        self.observer.invalidate_policy(name).await;
-        self.call(request, body).await.map(drop)
     }
 
     async fn call(self, request: &str, body: &Value) -> Result<Value, RequestError> {

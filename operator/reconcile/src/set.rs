@@ -18,6 +18,8 @@ pub enum Selection<'a> {
     StreamsNamed(&'a str),
     /// At least the Consumers that describe a consumer of this name, of any stream.
     ConsumersNamed(&'a str),
+    /// The Policies that describe a policy of this name, in any account.
+    PoliciesNamed(&'a str),
     /// At least the resources that consume, copy, bridge or send dead letters to this Stream, or a stream of this name in any account.
     ReferrersOf(&'a ResourceId, &'a str),
     /// At least the resources whose `accountRef` names this Account.
@@ -161,6 +163,12 @@ impl Lookup for ResourceSet {
             Selection::Accounts => &[Kind::Account],
             Selection::StreamsNamed(_) => &[Kind::Stream, Kind::KVBucket, Kind::ObjectStore],
             Selection::ConsumersNamed(_) => &[Kind::Consumer],
+            Selection::PoliciesNamed(name) => {
+                let named = self.iter().filter(|resource| {
+                    matches!(resource, Resource::Policy(policy) if policy.policy_name() == name)
+                });
+                return named.cloned().collect();
+            }
             Selection::ReferrersOf(..) => &[
                 Kind::User,
                 Kind::Policy,

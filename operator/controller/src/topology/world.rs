@@ -315,6 +315,7 @@ impl Lookup for World {
                 all.extend(select(&self.object_stores, |it| it.stream_name() == name));
                 all
             }
+            Selection::PoliciesNamed(name) => select(&self.policies, |it| it.policy_name() == name),
             Selection::ConsumersNamed(name) => {
                 select(&self.consumers, |it| it.consumer_name() == name)
             }

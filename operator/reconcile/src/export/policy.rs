@@ -6,9 +6,9 @@ use jetstream_api::keys::{ARCHIVE_AFTER, DENY_DELETE, DENY_PURGE};
 use jetstream_api::policy::Policy;
 use serde_json::{Map, Value, json};
 
-use super::{Export, Exported, Names, spec, unreadable};
+use super::{Export, Exported, Names, PAGES_MAX, spec, unreadable};
 use crate::broker::RequestError;
-use crate::observe::{Observer, POLICY_PAGES_MAX};
+use crate::observe::Observer;
 use crate::policies::differences;
 use crate::validate::policy_settings;
 
@@ -34,9 +34,7 @@ pub(super) async fn all(
     if matches!(probe.await, Err(RequestError::NoAnswer { .. })) {
         return Ok(Vec::new());
     }
-    let policies: Vec<Policy> = observer
-        .list_pages(LIST, "policies", POLICY_PAGES_MAX)
-        .await?;
+    let policies: Vec<Policy> = observer.list_pages(LIST, "policies", PAGES_MAX).await?;
     Ok(policies
         .iter()
         .map(|policy| one(export, policy, names))

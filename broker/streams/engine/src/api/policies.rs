@@ -6,10 +6,9 @@ use coordination::meta_group::MetaGroup;
 use federation::errors::{unavailable, unreachable};
 use federation::{Federation, wire};
 use futures::future::join_all;
-use jetstream::api::consumer::ListRequest;
 use jetstream::api::{ApiRequest, LIST_PAGE, SUCCESS, Verb};
 use jetstream::dead_letter::refusal;
-use jetstream::policy::{Policy, PolicyList, validate};
+use jetstream::policy::{Policy, PolicyList, PolicySet, validate};
 use jetstream::{ApiError, StreamConfig, keys};
 use replicas::archive::check_after;
 use replicas::meta::PolicyChange;
@@ -31,6 +30,16 @@ struct PutRequest {
     owner: String,
 }
 
+/// The body of a list request; may be empty.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct ListRequest {
+    #[serde(deserialize_with = "jetstream::json::page_offset")]
+    offset: usize,
+    /// Lists only the policy of this name.
+    name: Option<String>,
+}
+
 /// Handles a request on the meta leader.
 pub(super) async fn handle(api: &Api, job: &Job, request: &ApiRequest<'_>) -> Handled {
     match request.verb {
@@ -45,7 +54,7 @@ pub(super) async fn handle(api: &Api, job: &Job, request: &ApiRequest<'_>) -> Ha
         }
         _ => {
             let body: ListRequest = job.read_if_any()?;
-            let page = list(&api.cluster.meta, &job.account, body.offset);
+            let page = list(&api.cluster.meta, &job.account, &body);
             Ok(Outcome::respond(request.verb, &page))
         }
     }
@@ -114,28 +123,35 @@ async fn change_elsewhere(
     Ok(())
 }
 
-fn list(meta: &MetaGroup, account: &str, offset: usize) -> PolicyList {
+fn list(meta: &MetaGroup, account: &str, request: &ListRequest) -> PolicyList {
+    let none = PolicySet::default();
     meta.read(|meta| {
-        let set = meta.policies().of(account);
-        let total = set.map_or(0, |it| it.iter().len());
-        let mut page = PolicyList {
-            policies: Vec::new(),
-            total,
-            offset: offset.min(total),
-            limit: LIST_PAGE,
-        };
-        let mut bytes = 0;
-        let all = set.into_iter().flat_map(|it| it.iter());
-        for policy in all.skip(offset).take(LIST_PAGE) {
-            page.policies.push(policy.clone());
-            bytes += jetstream::json::to_vec(policy).len();
-            if bytes > PAGE_BYTES {
-                page.limit = page.policies.len();
-                break;
-            }
+        let set = meta.policies().of(account).unwrap_or(&none);
+        match &request.name {
+            Some(name) => page_of(set.get(name).into_iter(), request.offset),
+            None => page_of(set.iter(), request.offset),
         }
-        page
     })
+}
+
+fn page_of<'a>(all: impl ExactSizeIterator<Item = &'a Policy>, offset: usize) -> PolicyList {
+    let total = all.len();
+    let mut page = PolicyList {
+        policies: Vec::new(),
+        total,
+        offset: offset.min(total),
+        limit: LIST_PAGE,
+    };
+    let mut bytes = 0;
+    for policy in all.skip(offset).take(LIST_PAGE) {
+        page.policies.push(policy.clone());
+        bytes += jetstream::json::to_vec(policy).len();
+        if bytes > PAGE_BYTES {
+            page.limit = page.policies.len();
+            break;
+        }
+    }
+    page
 }
 
 /// Fails if the policy of a stream, or of its eligible consumer, has `key`: [`keys::DENY_DELETE`] or

@@ -226,7 +226,12 @@ impl FakeBroker {
         let mut policies = self.policies.lock();
         match request {
             ["LIST"] => {
-                json!({"total": policies.len(), "policies": Vec::from_iter(policies.values())})
+                let filter: Value = serde_json::from_slice(payload).expect("a filter");
+                let name = filter["name"]
+                    .as_str()
+                    .expect("a pass never lists all policies");
+                let found = Vec::from_iter(policies.get(name));
+                json!({"total": found.len(), "policies": found})
             }
             ["PUT", name] => {
                 let policy: Value = serde_json::from_slice(payload).expect("a policy");
