@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use client::codes::NOT_ENABLED_FOR_ACCOUNT;
-use client::progress::say;
 use client::unless;
 use futures::future::join_all;
 use jetstream_api::keys::{DENY_DELETE, DENY_PURGE, OWNER, POLICY};
@@ -16,7 +15,7 @@ use crate::account::StreamInfo;
 use crate::format::Missing;
 use crate::rounds::NO_RESPONSE;
 
-/// The accounts that are listed at a time. A server without policies lets each listing time out.
+/// The accounts that are listed at a time.
 const CONCURRENT_LISTINGS: usize = 64;
 
 /// The policies by account. An account whose listing fails becomes `missing`, so that the backup is reported as incomplete.
@@ -38,19 +37,15 @@ pub(crate) async fn read(
     for batch in reachable.chunks(CONCURRENT_LISTINGS) {
         let mut listings = Vec::new();
         for account in batch {
-            listings.push(account.api.policies());
+            listings.push(account.api.stored_policies());
         }
         let listings = join_all(listings).await;
         for (account, listing) in batch.iter().zip(listings) {
             let name = &account.name;
             match unless(NOT_ENABLED_FOR_ACCOUNT, listing) {
-                Ok(Some(Some(policies))) if !policies.is_empty() => {
+                Ok(Some(policies)) if !policies.is_empty() => {
                     all.insert(name.clone(), policies);
                 }
-                Ok(Some(None)) => say(
-                    name,
-                    "no policies are saved: the server has no such API, or the user may not list them",
-                ),
                 Ok(_) => {}
                 Err(error) => missing.push(Missing::account(
                     name,
@@ -71,7 +66,7 @@ pub(crate) async fn obstacles(account: &Account, live: &[&StreamInfo]) -> Result
         return Ok(Vec::new());
     }
     // The policy decides. Its copy in the metadata follows a change later, and has no effect on nats-server.
-    let policies = account.api.policies().await?.unwrap_or_default();
+    let policies = account.api.stored_policies().await?;
     let mut found = Vec::new();
     for policy in policies.iter().filter(|it| protects(&it.settings)) {
         for stream in live {

@@ -1,8 +1,10 @@
 //! The policies of an account. Only Weir has this API, from 0.5.0 on.
 
+use std::collections::HashMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use jetstream_api::account::AccountInfo;
 use jetstream_api::keys::{DENY_DELETE, DENY_PURGE};
 use jetstream_api::policy::Policy;
 use serde_json::{Value, json};
@@ -38,6 +40,20 @@ fn unprotected(policy: &Policy) -> Policy {
 }
 
 impl Endpoint {
+    /// The account's policies. Its info counts them, so a server without this API causes no wait.
+    ///
+    /// # Errors
+    /// Also if there are policies that the user may not list.
+    pub async fn stored_policies(&self) -> Result<Vec<Policy>> {
+        let info: AccountInfo = self.call("INFO", &Value::Null).await?;
+        if info.policies == 0 {
+            return Ok(Vec::new());
+        }
+        self.policies().await?.context(
+            "the account has policies, but their listing gets no response; the user needs permission for $JS.API.POLICY.LIST",
+        )
+    }
+
     /// `None` if JetStream responds, but not to a listing of policies.
     pub async fn policies(&self) -> Result<Option<Vec<Policy>>> {
         if !self.responds_to_listing().await {
@@ -78,10 +94,12 @@ impl Endpoint {
         let existing = self.policies().await?;
         let existing = existing
             .context("the server does not support policies, or the user may not list them")?;
+        let existing: HashMap<&String, &Policy> =
+            existing.iter().map(|it| (&it.name, it)).collect();
         let mut warnings = Vec::new();
         for policy in policies {
             let name = &policy.name;
-            match existing.iter().find(|it| it.name == *name) {
+            match existing.get(name).copied() {
                 Some(found) if is_equivalent(found, policy) => {}
                 Some(found) if !is_equivalent(found, &unprotected(policy)) => warnings.push(
                     format!("policy {name} exists with other settings, and is left as it is"),

@@ -74,7 +74,7 @@ impl Migration {
             let started = live::start(self, &step.name, &plan.link).await;
             started.with_context(|| format!("cannot mirror {}", step.name))?;
         }
-        let policies = self.source.policies().await?.unwrap_or_default();
+        let policies = self.source.stored_policies().await?;
         self.target.prepare_policies(&policies).await;
         let mut gaps = Vec::new();
         let failed = |step: &Step| format!("cut-over of {} failed", step.name);

@@ -82,4 +82,7 @@ pub struct AccountInfo {
     /// The usage of each tier, by tier name. Empty unless the account's limits are tiered.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub tiers: BTreeMap<String, Tier>,
+    /// The number of the account's policies. nats-server has no such field.
+    #[serde(skip_serializing_if = "is_default")]
+    pub policies: usize,
 }

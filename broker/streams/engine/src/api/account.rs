@@ -27,7 +27,10 @@ pub(crate) async fn info(api: &Api, job: &Job) -> Outcome {
     let report = report(api, &job.account).await;
     let usage = report.usage;
     let all = |_: u64| true;
+    let meta = &api.cluster.meta;
+    let policies = meta.read(|meta| Some(meta.policies().of(&job.account)?.iter().len()));
     let mut info = AccountInfo {
+        policies: policies.unwrap_or(0),
         total: tier(&api.cluster.meta, job, &usage, all),
         domain: api.cluster.env.options.domain.clone(),
         api: ApiStats {
