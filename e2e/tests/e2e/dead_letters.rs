@@ -662,10 +662,11 @@ async fn a_job_that_expires_unfinished_is_a_dead_letter_even_if_the_target_comes
     )
     .await;
     rig.publish("jobs.a", &[("Nats-TTL", "1s")], "late").await;
-    rig.holds("JOBS", 0).await;
     rig.reaches([1, 0, 0], Some("does not exist")).await;
+    rig.refusal("STREAM.MSG.GET.JOBS", json!({"seq": 1})).await;
     rig.target("CREATE", json!({})).await;
     rig.reaches([0, 1, 0], None).await;
+    rig.holds("JOBS", 0).await;
     let letter = rig.letter(1).await;
     assert_eq!(letter.payload, "late");
     assert_eq!(
@@ -673,4 +674,39 @@ async fn a_job_that_expires_unfinished_is_a_dead_letter_even_if_the_target_comes
         "expired"
     );
     assert_eq!(header(&letter.headers, "Weir-Dead-Letter-Deliveries"), "0");
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn a_backlog_that_expires_at_once_survives_a_crash_and_is_copied_whole() {
+    const JOBS: u64 = 2000;
+    let (rig, broker, _dir) = standalone().await;
+    let mut config = json!({"subjects": ["jobs.>"], "retention": "workqueue", "max_msgs": JOBS});
+    rig.stream("CREATE", "JOBS", config.clone()).await;
+    let metadata = json!({TARGET_KEY: "DEAD", "weir.dev/dead-letter-expired": "true"});
+    let settings = json!({"metadata": metadata, "max_ack_pending": 1});
+    rig.ok("CONSUMER.CREATE.JOBS.c", consumer(settings)).await;
+    for _ in 0..JOBS {
+        rig.publish("jobs.a", &[], vec![b'x'; 16 << 10]).await;
+    }
+    rig.fetch().await;
+    config["max_age"] = 1_000_000_000.into();
+    config["duplicate_window"] = 1_000_000_000.into();
+    rig.stream("UPDATE", "JOBS", config.clone()).await;
+    rig.reaches([JOBS, 0, 0], Some("does not exist")).await;
+
+    // The held messages stay expired. They take no slot, and do not count towards `max_msgs`.
+    config["max_age"] = 0.into();
+    rig.stream("UPDATE", "JOBS", config).await;
+    let broker = Broker::start(broker.kill().await).await;
+    let rig = Rig::of(&broker).await;
+    rig.reaches([JOBS, 0, 0], Some("does not exist")).await;
+    rig.publish("jobs.a", &[], "fresh").await;
+    assert_eq!(rig.fetch().await.payload, "fresh");
+    rig.holds("JOBS", JOBS + 1).await;
+
+    rig.target("CREATE", json!({})).await;
+    rig.reaches([0, JOBS, 0], None).await;
+    rig.holds("DEAD", JOBS).await;
+    rig.holds("JOBS", 1).await;
 }

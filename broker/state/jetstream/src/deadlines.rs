@@ -4,9 +4,13 @@
 //! its space. Applying a command never uses it, because it depends on the clock of one broker.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
+use bytes::Bytes;
 use messages::{Error, MessageStore, StoredMessage};
 
+use crate::codec::{Damaged, Reader, Writer};
+use crate::seq_runs::SeqRuns;
 use crate::timeline::{Downtime, Timeline};
 
 /// The deadline of a message that never expires.
@@ -30,6 +34,49 @@ impl Moment {
     }
 }
 
+/// The messages that have expired, and stay in the store only until their dead letters are copied.
+#[derive(Debug, Default)]
+pub struct Held {
+    pub(crate) seqs: SeqRuns,
+    pub(crate) bytes: u64,
+    /// Grows whenever a message is added, so that the deliveries of a leader notice. It differs between replicas.
+    pub(crate) additions: u64,
+}
+
+impl Held {
+    pub(crate) fn add(&mut self, seq: u64, bytes: u64) {
+        self.seqs.insert(seq..seq + 1);
+        self.bytes += bytes;
+        self.additions += 1;
+    }
+
+    pub(crate) fn remove(&mut self, seq: u64, bytes: u64) {
+        self.seqs.remove(seq..seq + 1);
+        self.bytes = match self.seqs.is_empty() {
+            true => 0,
+            false => self.bytes.saturating_sub(bytes),
+        };
+    }
+
+    /// `None` if no message is held.
+    pub(crate) fn encode(&self) -> Option<Bytes> {
+        (!self.seqs.is_empty()).then(|| {
+            let mut out = Writer::default();
+            self.seqs.encode(&mut out);
+            out.u64(self.bytes);
+            out.finish()
+        })
+    }
+
+    pub(crate) fn decode(input: &mut Reader) -> Result<Held, Damaged> {
+        Ok(Held {
+            seqs: SeqRuns::decode(input)?,
+            bytes: input.u64("held bytes")?,
+            additions: 1,
+        })
+    }
+}
+
 /// The deadlines of a stream's messages, seen at one moment.
 #[derive(Clone, Copy)]
 pub struct Deadlines<'a> {
@@ -37,6 +84,7 @@ pub struct Deadlines<'a> {
     pub(crate) max_age_ns: i64,
     /// The deadlines of the messages that have a TTL, by sequence.
     pub(crate) ttls: &'a BTreeMap<u64, i64>,
+    pub(crate) held: &'a Held,
     pub(crate) timeline: &'a Timeline,
     pub(crate) moment: Moment,
 }
@@ -51,7 +99,7 @@ impl Deadlines<'_> {
         let deadline_ns = self.deadline_ns(message);
         let left_ns = deadline_ns.saturating_sub(self.moment.now_ns);
         match self.moment.unconfirmed {
-            _ if left_ns <= 0 => Ok(true),
+            _ if left_ns <= 0 || self.held.seqs.contains(seq) => Ok(true),
             Some(downtime) if seq < downtime.before_seq && left_ns <= downtime.length_ns => {
                 Err(Error::Withheld { seq })
             }
@@ -69,10 +117,15 @@ impl Deadlines<'_> {
         aged_ns.min(ttl_ns.unwrap_or(NEVER))
     }
 
-    /// Whether a message has reached its TTL. This reads no message.
+    /// Whether a message has reached its TTL, or is held. This reads no message.
     pub(crate) fn is_past_ttl(&self, seq: u64) -> bool {
         let deadline_ns = self.ttls.get(&seq);
-        deadline_ns.is_some_and(|it| *it <= self.moment.now_ns)
+        deadline_ns.is_some_and(|it| *it <= self.moment.now_ns) || self.held.seqs.contains(seq)
+    }
+
+    /// The run of held messages around `seq`, or else `seq` alone.
+    pub(crate) fn run_around(&self, seq: u64) -> Range<u64> {
+        self.held.seqs.run_of(seq).unwrap_or(seq..seq + 1)
     }
 
     /// The sequence below which all messages have reached `max_age`.

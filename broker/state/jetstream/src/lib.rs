@@ -24,6 +24,7 @@ pub mod policy;
 pub mod read;
 pub mod registry;
 pub mod schedule;
+mod seq_runs;
 pub mod settings;
 pub mod snapshot;
 pub mod spread;

@@ -8,6 +8,7 @@
 //! - `batch.rs` handles atomic batches, `fast.rs` fast batches, and `counter.rs` counters.
 //! - `copy.rs` stores the messages of mirrors and sources, and `restore.rs` those of a backup.
 //! - `limits.rs` and `expiry.rs` enforce the size and age limits.
+//! - `expired_letters.rs` holds expired messages for their dead letters, and `live.rs` hides them from the other rules.
 //! - `leases.rs` renews the TTLs of a bucket's values.
 //! - `manage.rs` changes the stream, and `consumers.rs` its consumers.
 //! - [`Timeline`] relates the time of commands to timestamps.
@@ -36,6 +37,7 @@ mod invariants;
 pub mod leases;
 mod limits;
 pub mod lineages;
+mod live;
 mod manage;
 pub mod objects;
 mod prefetch;
@@ -57,6 +59,7 @@ use subject::Transform;
 use crate::archive::ObjectTable;
 use crate::command::{Action, Command};
 use crate::config::StreamConfig;
+use crate::deadlines::Held;
 use crate::invariant::Violation;
 
 pub use crate::api::publish::{BatchReply, PubAck, StoredBatch};
@@ -101,6 +104,7 @@ pub struct StreamMachine {
     /// See [`StreamMachine::ids_recorded_after`].
     ids_recorded_after: Option<u64>,
     ttls: Ttls,
+    held: Held,
     /// The age limit has been applied to all messages below this sequence.
     aged_below: u64,
     /// The stream time of the last command other than a tick. It only schedules ticks, so it is not stored.
@@ -150,6 +154,7 @@ impl StreamMachine {
             dedupe: Dedupe::default(),
             ids_recorded_after: None,
             ttls: Ttls::default(),
+            held: Held::default(),
             aged_below: 0,
             last_msg_id: Vec::new(),
             timeline: Timeline::starting_at(created_ns),
@@ -346,6 +351,7 @@ impl StreamMachine {
             + self.archive.memory_bytes()
             + self.dedupe.memory_bytes()
             + self.ttls.len() as u64 * TTL_BYTES
+            + self.held.seqs.memory_bytes()
             + self.config_bytes
             + self.consumers.memory_bytes()
     }
@@ -377,7 +383,12 @@ impl StreamMachine {
         erase: Erase,
         changes: &mut Changes,
     ) -> Result<bool, messages::Error> {
+        let bytes_with_held = self.held.seqs.contains(seq).then(|| self.store.bytes());
         let is_removed = self.store.remove(seq, erase)?;
+        if let Some(bytes) = bytes_with_held {
+            self.held
+                .remove(seq, bytes.saturating_sub(self.store.bytes()));
+        }
         if is_removed {
             self.ttls.forget(seq);
             changes.removed(seq, seq);
@@ -395,7 +406,7 @@ impl StreamMachine {
         before_seq: u64,
         changes: &mut Changes,
     ) -> Result<(), messages::Error> {
-        while let Some(seq) = self.store.first_for(subject)
+        while let Some(seq) = self.first_live(subject)
             && seq < before_seq
         {
             self.remove(seq, Erase::No, changes)?;

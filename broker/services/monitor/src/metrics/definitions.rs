@@ -279,7 +279,7 @@ definitions! {
     DEAD_LETTERS_COPIED: COUNTER "weir_consumer_dead_letters_copied_total" ["account", "stream", "consumer"]
         "Dead letters stored in the dead-letter stream since the consumer was created.";
     DEAD_LETTERS_DROPPED: COUNTER "weir_consumer_dead_letters_dropped_total" ["account", "stream", "consumer"]
-        "Dead letters whose original was removed by a limit, purge or deletion before its copy was confirmed, and expired messages that could not be kept.";
+        "Dead letters whose original was removed by a limit, purge or deletion before its copy was confirmed.";
     CONSUMER_ACTIVE_KEYS: GAUGE "weir_consumer_active_keys" ["account", "stream", "consumer"]
         "Keys that have an unacknowledged message and are not blocked. Reported by the stream leader, for consumers with scheduling settings.";
     CONSUMER_BLOCKED_KEYS: GAUGE "weir_consumer_blocked_keys" ["account", "stream", "consumer"]

@@ -341,6 +341,7 @@ impl Delivery {
         out: &mut Vec<Action>,
     ) -> Result<Step, Error> {
         self.follow_first_seq(source);
+        self.forget_held(source, out);
         self.refill_tokens(now_ns);
         let rest = self.expire_acks(now_ns, out);
         self.expire_redriven(now_ns, out);

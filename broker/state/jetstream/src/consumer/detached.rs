@@ -1,16 +1,22 @@
-//! The messages that a consumer keeps itself, apart from its stream: redriven ones, and dead letters without an original.
+//! The messages that a consumer keeps itself, apart from its stream: redriven ones, and their dead letters. The dead
+//! letters of expired messages share their numbering, but only name a message of the stream.
 //!
 //! A redriven message keeps its original sequence and time, but is never among the consumer's pending messages. So
 //! retention, the ack floor and other consumers are not affected by it.
 
 mod encoding;
+mod expired;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 
 use messages::StoredMessage;
 
 use super::progress::MAX_SEQ;
+
+use expired::Expired;
+pub use expired::Run;
 
 /// Most redriven messages that a consumer has at a time.
 pub const MAX_REDRIVEN: usize = 10_000;
@@ -65,6 +71,18 @@ pub struct Letter {
     pub message: StoredMessage,
 }
 
+/// A dead letter that waits, as the copier sees it.
+#[derive(Clone, Copy, Debug)]
+pub enum Uncopied<'a> {
+    Kept(&'a Letter),
+    /// Its original is in the stream.
+    Expired {
+        number: u64,
+        stream_seq: u64,
+        deliveries: u32,
+    },
+}
+
 /// One change to a consumer's detached messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
@@ -89,9 +107,12 @@ pub enum Change {
     },
     /// Adds a dead letter.
     Letter(Letter),
-    /// The dead-letter stream has stored the dead letters up to this number.
+    /// Adds the dead letters of expired messages that a backup has.
+    Expired(Run),
+    /// The dead-letter stream has stored the dead letters up to this number, except for `dropped` without an original.
     Copied {
         through: u64,
+        dropped: u64,
     },
 }
 
@@ -101,7 +122,15 @@ impl Change {
         match self {
             Change::Redrive { message, .. } => is_deliverable(message),
             Change::Letter(letter) => size_of_message(&letter.message) <= MAX_MESSAGE_BYTES,
+            Change::Expired(_) => true,
             _ => false,
+        }
+    }
+
+    pub(crate) fn copied_through(&self) -> Option<u64> {
+        match self {
+            Change::Copied { through, .. } => Some(*through),
+            _ => None,
         }
     }
 
@@ -111,7 +140,10 @@ impl Change {
             Change::Redrive { message, .. } => size_of_message(message),
             Change::Letter(letter) => letter.bytes(),
             Change::Fail { reason, .. } => reason.bytes(),
-            Change::Attempt { .. } | Change::Finish { .. } | Change::Copied { .. } => 0,
+            Change::Attempt { .. }
+            | Change::Finish { .. }
+            | Change::Expired(_)
+            | Change::Copied { .. } => 0,
         }
     }
 }
@@ -160,13 +192,14 @@ pub struct Detached {
     remembered: VecDeque<LetterId>,
     /// In the order of their numbers.
     letters: VecDeque<Letter>,
+    pub(super) expired: Expired,
     last_number: u64,
     bytes: u64,
     /// Grows whenever a redriven message arrives or fails, which a backup has to notice.
     moves: u64,
     /// The number of dead letters that the target stream has confirmed.
     pub copied: u64,
-    /// The number of expired messages that could not be kept as dead letters.
+    /// The number of expired messages that were removed before their dead letters were copied.
     pub dropped: u64,
 }
 
@@ -189,6 +222,34 @@ impl Detached {
         &self.letters
     }
 
+    /// The number of dead letters that wait, including those of expired messages.
+    pub fn letter_count(&self) -> usize {
+        self.letters.len() + self.expired.seqs.len() as usize
+    }
+
+    /// The dead letters whose numbers are above `after`, in the order of their numbers.
+    pub fn uncopied(&self, after: u64) -> impl Iterator<Item = Uncopied<'_>> {
+        let first = self.letters.partition_point(|it| it.number <= after);
+        let mut kept = self.letters.range(first..).peekable();
+        let mut expired = self.expired.after(after).peekable();
+        std::iter::from_fn(move || {
+            let next_kept = kept.peek().map_or(u64::MAX, |it| it.number);
+            match expired.next_if(|(number, ..)| *number < next_kept) {
+                Some((number, stream_seq, deliveries)) => Some(Uncopied::Expired {
+                    number,
+                    stream_seq,
+                    deliveries,
+                }),
+                None => kept.next().map(Uncopied::Kept),
+            }
+        })
+    }
+
+    /// The sequences of the expired messages whose dead letters have a number up to `through`.
+    pub(crate) fn originals_through(&self, through: u64) -> Vec<Range<u64>> {
+        self.expired.seqs_through(through).collect()
+    }
+
     pub fn moves(&self) -> u64 {
         self.moves
     }
@@ -198,11 +259,12 @@ impl Detached {
         self.remembered.contains(&id)
     }
 
+    /// Whether deleting the consumer would lose a message.
     pub fn has_messages(&self) -> bool {
-        self.bytes > 0
+        self.bytes > 0 || !self.expired.seqs.is_empty()
     }
 
-    pub(crate) fn has_space(&self) -> bool {
+    fn has_space(&self) -> bool {
         self.bytes < MAX_DETACHED_BYTES
     }
 
@@ -212,7 +274,9 @@ impl Detached {
     }
 
     pub fn memory_bytes(&self) -> u64 {
-        self.bytes + (self.remembered.len() * size_of::<LetterId>()) as u64
+        self.bytes
+            + self.expired.memory_bytes()
+            + (self.remembered.len() * size_of::<LetterId>()) as u64
     }
 
     /// The changes that give a restored consumer these messages, each with a name that sorts in their order. Redriven
@@ -229,7 +293,13 @@ impl Detached {
             let name = format!("letter-{:020}", letter.number);
             (name, Change::Letter(letter.clone()))
         });
-        letters.chain(redriven)
+        let expired = self.expired.runs().map(|run| {
+            let name = format!("letter-{:020}", run.number);
+            (name, Change::Expired(*run))
+        });
+        let mut letters = Vec::from_iter(letters.chain(expired));
+        letters.sort_by(|(a, _), (b, _)| a.cmp(b));
+        letters.into_iter().chain(redriven)
     }
 
     pub(crate) fn apply(&mut self, change: &Change) {
@@ -267,7 +337,12 @@ impl Detached {
                 }
             }
             Change::Letter(letter) => self.push(letter.clone()),
-            Change::Copied { through } => {
+            Change::Expired(run) => self.push_run(*run),
+            Change::Copied { through, dropped } => {
+                let expired = self.expired.remove_through(*through);
+                let dropped = expired.min(*dropped);
+                self.copied += expired - dropped;
+                self.dropped += dropped;
                 while let Some(letter) = self.letters.pop_front_if(|it| it.number <= *through) {
                     self.bytes -= letter.bytes();
                     self.copied += 1;
@@ -279,12 +354,22 @@ impl Detached {
         }
     }
 
-    /// Adds the dead letter of an expired message, or counts that there is none.
-    pub(crate) fn add_expired(&mut self, letter: Option<Letter>) {
-        match letter.filter(|_| self.has_space()) {
-            Some(letter) => self.push(letter),
-            None => self.dropped += 1,
+    /// Adds the dead letter of an expired message, unless a restore has brought it.
+    pub(super) fn add_expired(&mut self, stream_seq: u64, number: u64, deliveries: u32) {
+        if !self.expired.seqs.contains(stream_seq) {
+            self.push_run(Run {
+                number,
+                first_seq: stream_seq,
+                count: 1,
+                deliveries,
+            });
         }
+    }
+
+    fn push_run(&mut self, mut run: Run) {
+        run.number = run.number.max(self.last_number + 1);
+        self.last_number = run.last_number();
+        self.expired.push(run);
     }
 
     fn insert(&mut self, message: StoredMessage, attempt: Attempt) {

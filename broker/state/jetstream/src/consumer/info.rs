@@ -72,7 +72,7 @@ pub fn dead_letters(
 ) -> Option<DeadLetterInfo> {
     let detached = replicated.detached();
     let pending =
-        (state.dead_letters_waiting() + detached.map_or(0, |it| it.letters().len())) as u64;
+        (state.dead_letters_waiting() + detached.map_or(0, |it| it.letter_count())) as u64;
     let detached_copied = detached.map_or(0, |it| it.copied);
     let detached_dropped = detached.map_or(0, |it| it.dropped);
     Some(DeadLetterInfo {

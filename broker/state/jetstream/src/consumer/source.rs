@@ -2,7 +2,7 @@
 
 use messages::{Error, Filters, MessageStore, SeqList, StoredMessage};
 
-use crate::deadlines::Deadlines;
+use crate::deadlines::{Deadlines, Held};
 use crate::timeline::Timeline;
 
 /// The stream as one consumer sees it: an implementation is bound to the consumer's filters.
@@ -39,6 +39,11 @@ pub trait MessageSource {
 
     /// Whether a message that still exists has passed its deadline, and must not be delivered.
     fn is_expired(&self, message: &StoredMessage) -> Result<bool, Error>;
+
+    /// The expired messages that the stream holds for dead letters.
+    fn held(&self) -> Option<&Held> {
+        None
+    }
 
     /// How many messages at or after `from_seq` match the filters.
     fn count_matching(&self, from_seq: u64) -> u64;
@@ -153,6 +158,10 @@ impl MessageSource for StoreSource<'_> {
             Some(deadlines) => deadlines.is_expired(message),
             None => Ok(false),
         }
+    }
+
+    fn held(&self) -> Option<&Held> {
+        self.deadlines.as_ref().map(|it| it.held)
     }
 
     fn count_matching(&self, from_seq: u64) -> u64 {

@@ -69,9 +69,9 @@ impl<'a> Unexpired<'a> {
             if let Some(message) = self.get(seq)? {
                 return Ok(Some(message));
             }
-            from_seq = match self.deadlines.is_some_and(|it| it.is_past_ttl(seq)) {
-                true => seq + 1,
-                false => self.skip_aged(seq + 1)?,
+            from_seq = match self.deadlines.filter(|it| it.is_past_ttl(seq)) {
+                Some(deadlines) => deadlines.run_around(seq).end,
+                None => self.skip_aged(seq + 1)?,
             };
         }
         Ok(None)
@@ -141,7 +141,7 @@ impl<'a> Unexpired<'a> {
         loop {
             // If a message has reached `max_age`, so have all before it.
             let up_to_seq = match deadlines.is_past_ttl(expired_seq) {
-                true => expired_seq.checked_sub(1),
+                true => deadlines.run_around(expired_seq).start.checked_sub(1),
                 false => deadlines.exempt(0, expired_seq).next_back(),
             };
             let Some(seq) = up_to_seq.and_then(|it| self.store.last_matching(filters, it)) else {

@@ -8,7 +8,6 @@ use messages::Filters;
 use subject::FilterIndex;
 
 use crate::config::StreamConfig;
-use crate::consumer::detached::Letter;
 use crate::consumer::{ConsumerConfig, Delivery, Fact, Pending, Progress, Scheduling, State};
 use crate::invariant::Violation;
 use crate::registry::Registry;
@@ -122,6 +121,8 @@ pub struct ConsumerSet {
     copying: BTreeSet<u32>,
     /// The consumers for which expired messages become dead letters.
     keeping_expired: BTreeSet<u32>,
+    /// The consumers whose dead letters wait for the originals of expired messages.
+    awaiting: BTreeSet<u32>,
     /// The number of direct consumers, which the API does not show.
     direct: usize,
     /// Consumer IDs, grouped by the two settings that determine the replica count: `num_replicas` and durability.
@@ -279,6 +280,7 @@ impl ConsumerSet {
                 _ => {}
             }
         }
+        let was_awaiting = consumer.state.awaits_originals();
         self.sizes.remove(consumer);
         let applied = consumer
             .state
@@ -288,6 +290,9 @@ impl ConsumerSet {
                 .get_or_insert_with(|| violation.of_consumer(name));
         }
         self.sizes.add(consumer);
+        if was_awaiting || consumer.state.awaits_originals() {
+            self.change_expired(name, |state| state.forget_finished_originals(done));
+        }
     }
 
     /// [`State::add_pending`] for the consumer of this name, if there is one.
@@ -312,12 +317,24 @@ impl ConsumerSet {
             .collect()
     }
 
-    /// [`State::add_expired`] for the consumer of this name, if there is one.
-    pub(super) fn add_expired(&mut self, name: &str, letter: Option<Letter>) {
-        if let Some((_, consumer)) = self.all.id(name).and_then(|id| self.all.get_mut(id)) {
+    /// Whether a dead letter that is not copied yet needs this expired message.
+    pub(super) fn awaits_copy(&self, seq: u64) -> bool {
+        let mut consumers = self.awaiting.iter().filter_map(|id| self.all.get(*id));
+        consumers.any(|(_, it)| it.state.awaits_original(seq))
+    }
+
+    /// Changes the dead letters of expired messages for the consumer of this name, if there is one.
+    pub(super) fn change_expired(&mut self, name: &str, change: impl FnOnce(&mut State)) {
+        if let Some(id) = self.all.id(name)
+            && let Some((_, consumer)) = self.all.get_mut(id)
+        {
             self.sizes.remove(consumer);
-            consumer.state.add_expired(letter);
+            change(&mut consumer.state);
             self.sizes.add(consumer);
+            match consumer.state.awaits_originals() {
+                true => self.awaiting.insert(id),
+                false => self.awaiting.remove(&id),
+            };
         }
     }
 
@@ -332,6 +349,8 @@ impl ConsumerSet {
         self.copying.extend(config.is_copying().then_some(id));
         self.keeping_expired
             .extend(config.dead_letters_expired().then_some(id));
+        self.awaiting
+            .extend(consumer.state.awaits_originals().then_some(id));
         self.direct += usize::from(config.direct);
         self.config_bytes += super::config_memory::of_consumer(config);
         self.by_replicas
@@ -351,6 +370,7 @@ impl ConsumerSet {
         self.sizes.remove(&consumer);
         self.copying.remove(&id);
         self.keeping_expired.remove(&id);
+        self.awaiting.remove(&id);
         self.direct -= usize::from(consumer.config.direct);
         self.config_bytes -= super::config_memory::of_consumer(&consumer.config);
         self.by_replicas

@@ -73,6 +73,16 @@ impl StreamMachine {
             consumer.scheduling = config.scheduling().map(Into::into);
             self.consumers.insert(name.to_owned(), consumer);
         }
+        if config.dead_letter_stream().is_none()
+            && let Some(consumer) = self.consumers.get(name)
+            && consumer.state.awaits_originals()
+        {
+            let awaited = consumer.state.awaited_originals();
+            self.consumers.change_expired(name, State::drop_expired);
+            for seqs in awaited {
+                self.release_held(seqs, changes)?;
+            }
+        }
         if let Some(former) = former {
             self.remove_released(&former, changes)?;
         }
@@ -146,8 +156,12 @@ impl StreamMachine {
             let former = is_reset
                 .then(|| self.consumers.get(consumer).cloned())
                 .flatten();
+            let copied = self.originals_copied_by(consumer, progress);
             self.consumers
                 .apply(consumer, progress, self.timeline.wall_ns(), &mut done);
+            for seqs in copied {
+                self.release_held(seqs, changes)?;
+            }
             if (progress.facts().iter()).any(Fact::adds_dead_letter) {
                 let name = consumer.clone();
                 effects.push(Effect::DeadLettersWaiting { name });
@@ -171,6 +185,9 @@ impl StreamMachine {
     }
 
     fn remove_if_done(&mut self, seq: u64, changes: &mut Changes) -> Result<(), messages::Error> {
+        if self.held.seqs.contains(seq) {
+            return self.release_held(seq..seq + 1, changes);
+        }
         let done = match self.config.retention {
             Retention::Limits => false,
             // Workers never share a message, but a mirror or source may still need one that its worker has acknowledged.
@@ -215,6 +232,7 @@ impl StreamMachine {
         former: &Consumer,
         changes: &mut Changes,
     ) -> Result<(), messages::Error> {
+        self.release_held_for(former, changes)?;
         match self.config.retention {
             Retention::Interest => {}
             Retention::WorkQueue if former.config.is_copying() => {
@@ -277,6 +295,7 @@ impl StreamMachine {
             let before = self.store.state();
             if self.store.compact(before.last_seq + 1)? > 0 {
                 changes.removed(before.first_seq, before.last_seq);
+                self.recount_held()?;
             }
             return Ok(());
         }

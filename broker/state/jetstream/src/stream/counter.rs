@@ -175,7 +175,7 @@ impl StreamMachine {
     }
 
     fn stored_counter(&self, subject: &[u8]) -> Result<Counter, Refusal> {
-        let Some(seq) = self.store.last_for(subject) else {
+        let Some(seq) = self.last_live(subject) else {
             return Ok(Counter::default());
         };
         match self.read_to_decide(seq)? {

@@ -16,6 +16,7 @@ use crate::archive::ObjectTable;
 use crate::codec::{Damaged, Reader, UNLIMITED, Writer};
 use crate::command::encoding::{read_consumer, read_json, write_json};
 use crate::consumer::State;
+use crate::deadlines::Held;
 use crate::timeline::Timeline;
 
 /// First byte of an encoded state.
@@ -38,6 +39,7 @@ const VERSION_DETACHED: u8 = 13;
 const TAG_CLOCK: u8 = 1;
 const TAG_ASSIGNMENT_VERSION: u8 = 2;
 const TAG_ARCHIVE: u8 = 3;
+const TAG_HELD: u8 = 4;
 /// The first version, which had no source positions.
 const VERSION_WITHOUT_SOURCES: u8 = 1;
 /// The last version without schedules.
@@ -136,6 +138,7 @@ impl StreamMachine {
             (TAG_CLOCK, self.timeline.encode_steps()),
             (TAG_ASSIGNMENT_VERSION, version),
             (TAG_ARCHIVE, self.archive.encode()),
+            (TAG_HELD, self.held.encode()),
         ];
         let set = fields
             .into_iter()
@@ -149,6 +152,7 @@ impl StreamMachine {
         match tag {
             TAG_ASSIGNMENT_VERSION => self.assignment_version = field.u64("assignment version")?,
             TAG_ARCHIVE => self.archive = ObjectTable::decode(&mut field)?,
+            TAG_HELD => self.held = Held::decode(&mut field)?,
             TAG_CLOCK => self.timeline.decode_steps(&mut field)?,
             _ => return Err(input.newer("stream state")),
         }
@@ -215,6 +219,7 @@ impl StreamMachine {
             },
             ids_recorded_after: None,
             ttls: Ttls::decode(&mut input)?,
+            held: Held::default(),
             aged_below: input.u64("age limit position")?,
             consumers: read_consumers(&mut input, is_outline)?,
             copied: match version {

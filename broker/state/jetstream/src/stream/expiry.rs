@@ -142,9 +142,11 @@ impl Ttls {
 }
 
 impl StreamMachine {
-    /// Whether the stream has a `max_age`, or a message whose TTL can end.
+    /// Whether the stream has a `max_age`, a message whose TTL can end, or a held message.
     pub fn has_deadlines(&self) -> bool {
-        self.config.max_age_ns > 0 || !self.ttls.by_deadline.is_empty()
+        self.config.max_age_ns > 0
+            || !self.ttls.by_deadline.is_empty()
+            || !self.held.seqs.is_empty()
     }
 
     /// The deadlines for serving messages. A stream without any returns `None`, and does not call `moment`.
@@ -152,6 +154,7 @@ impl StreamMachine {
         self.has_deadlines().then(|| Deadlines {
             max_age_ns: self.config.max_age_ns,
             ttls: &self.ttls.by_seq,
+            held: &self.held,
             timeline: &self.timeline,
             moment: moment(),
         })
@@ -286,7 +289,7 @@ impl StreamMachine {
             return Ok(seqs);
         }
         let everything = Filters::everything();
-        let next = |seq| self.store.next_matching(&everything, seq);
+        let next = |seq| self.next_live(&everything, seq);
         let live_from =
             |seq| std::iter::successors(next(seq), |seq| next(seq + 1)).take(MESSAGES_MAX);
         let survives = |seq: &u64| self.ttls.by_seq.get(seq).is_none_or(|due| *due > now_ns);
@@ -337,6 +340,7 @@ impl StreamMachine {
         if own_ttls
             || self.config.subject_delete_marker_ttl_ns > 0
             || self.consumers.keeps_expired()
+            || !self.held.seqs.is_empty()
         {
             self.expire_below(keep_from, changes)?;
         } else {
@@ -354,28 +358,30 @@ impl StreamMachine {
         changes: &mut Changes,
     ) -> Result<(), messages::Error> {
         let everything = Filters::everything();
-        let mut next = self.store.next_matching(&everything, self.aged_below);
+        let mut next = self.next_live(&everything, self.aged_below);
         while let Some(seq) = next.filter(|seq| *seq < keep_from) {
             if !self.ttls.outlives_stream(seq) {
                 self.expire_message(seq, changes)?;
             }
-            next = self.store.next_matching(&everything, seq + 1);
+            next = self.next_live(&everything, seq + 1);
         }
         Ok(())
     }
 
-    /// Removes one message, and leaves a marker if it was the last of its subject.
+    /// Removes or holds one message, and leaves a marker if it was the last of its subject.
     fn expire_message(&mut self, seq: u64, changes: &mut Changes) -> Result<(), messages::Error> {
-        self.keep_expired(seq, changes)?;
+        if self.held.seqs.contains(seq) {
+            return Ok(());
+        }
         let subject = match self.config.subject_delete_marker_ttl_ns {
             0 => None,
             _ => self.subject_to_mark(seq)?,
         };
-        if !self.remove(seq, Erase::No, changes)? {
+        if !self.hold_expired(seq, changes)? && !self.remove(seq, Erase::No, changes)? {
             return Ok(());
         }
         if let Some(subject) = subject
-            && self.store.subject_count(&subject) == 0
+            && self.last_live(&subject).is_none()
             && !self.is_touch_record(&subject)
         {
             self.mark_deleted(&subject, seq, changes)?;
@@ -431,6 +437,9 @@ impl StreamMachine {
         &self,
         seq: u64,
     ) -> Result<Option<StoredMessage>, messages::Error> {
+        if self.held.seqs.contains(seq) {
+            return Ok(None);
+        }
         if let Some(message) = self.prefetched.get(seq) {
             return Ok(self.store.contains(seq).then(|| message.clone()));
         }
@@ -441,6 +450,18 @@ impl StreamMachine {
                 Ok(None)
             }
             read => read,
+        }
+    }
+
+    /// Like [`read_to_decide`](Self::read_to_decide), for the size of a message. A missing one has none.
+    pub(super) fn size_to_decide(&self, seq: u64) -> Result<u64, messages::Error> {
+        match self.store.size_of(seq) {
+            Err(messages::Error::Damaged { .. })
+                if self.config.num_replicas <= 1 || self.store.is_given_up(seq) =>
+            {
+                Ok(0)
+            }
+            size => Ok(size?.unwrap_or(0)),
         }
     }
 }

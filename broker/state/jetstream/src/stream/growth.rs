@@ -73,11 +73,10 @@ impl StreamMachine {
     /// Whether a message of this size displaces older ones. Sizes vary, so a stream that is close to `max_bytes` discards
     /// as much as it stores.
     fn rotates(&self, size: u64) -> bool {
-        let state = self.store.state();
+        let (messages, bytes) = self.live_totals();
         self.config.discard == Discard::Old
-            && (limit(self.config.max_msgs).is_some_and(|max| state.messages >= max)
-                || limit(self.config.max_bytes)
-                    .is_some_and(|max| state.bytes + size > max - max / 64))
+            && (limit(self.config.max_msgs).is_some_and(|max| messages >= max)
+                || limit(self.config.max_bytes).is_some_and(|max| bytes + size > max - max / 64))
     }
 
     /// The growth apart from the message's id.
@@ -123,14 +122,14 @@ impl StreamMachine {
         if rollup != Rollup::None {
             let any = (rollup == Rollup::All).then(|| self.store.state().first_seq);
             return Some(Replacement {
-                removed: Some(self.store.last_for(&subject).or(any)?),
+                removed: Some(self.last_live(&subject).or(any)?),
                 removes_all: true,
                 is_marker,
             });
         }
-        let oldest = self.store.first_for(&subject)?;
+        let oldest = self.first_live(&subject)?;
         let history = limit(self.config.max_msgs_per_subject);
-        let is_full = history.is_some_and(|max| self.store.subject_count(&subject) >= max);
+        let is_full = history.is_some_and(|max| self.live_count(&subject) >= max);
         Some(Replacement {
             removed: is_full.then_some(oldest),
             removes_all: history == Some(1),

@@ -106,7 +106,7 @@ impl StreamMachine {
         self.has_leases() && PublishHeaders::parse(&message.headers).ttl == Some(TOUCH)
     }
 
-    /// The TTL that a client's write inherits. Expired values are gone by now, because every command removes them first.
+    /// The TTL that a client's write inherits. Expired values are gone by now, because every command expires them first.
     pub(super) fn inherited_seconds(
         &self,
         subject: &[u8],
@@ -125,7 +125,7 @@ impl StreamMachine {
         if PublishHeaders::parse(&message.headers).ttl.is_some() || is_deletion(&message.headers) {
             return Ok(None);
         }
-        let seconds = match (ahead.leases.get(subject), self.store.last_for(subject)) {
+        let seconds = match (ahead.leases.get(subject), self.last_live(subject)) {
             (Some(seconds), _) => *seconds,
             (None, Some(seq)) => self.read_lease(seq)?.map(|(_, seconds)| seconds),
             (None, None) => None,
@@ -165,7 +165,7 @@ impl StreamMachine {
             ));
         };
         let subject = self.stored_subject(&message.subject);
-        let revision = self.store.last_for(&subject).unwrap_or(0);
+        let revision = self.last_live(&subject).unwrap_or(0);
         if revision != expected || revision == 0 {
             return Err(ApiError::stream_wrong_last_sequence(revision).into());
         }
@@ -241,7 +241,7 @@ impl StreamMachine {
         let subject = record.subject.strip_prefix(RECORD_PREFIX)?;
         let ttl = Ttl::Seconds(lease_seconds(&record.headers)?);
         let deadline_ns = ttl.deadline_ns(self.timeline.time_of_copy(copy.time_ns))?;
-        let held = self.store.last_for(subject);
+        let held = self.last_live(subject);
         let is_extended = held.is_some_and(|seq| self.ttls.postpone(seq, deadline_ns));
         (!is_extended).then(|| Publish {
             subject: record.subject.slice(RECORD_PREFIX.len()..),
@@ -251,7 +251,7 @@ impl StreamMachine {
 
     /// The stream time of a value's last touch, if it has a record that can be read.
     pub(super) fn touched_ns(&self, value: &StoredMessage) -> Option<i64> {
-        let seq = self.store.last_for(&record_subject(&value.subject));
+        let seq = self.last_live(&record_subject(&value.subject));
         let seq = seq.filter(|seq| *seq > value.seq)?;
         let time_ns = self.store.time_of(seq).ok()??;
         Some(self.timeline.stored_at(seq, time_ns))

@@ -1,6 +1,6 @@
 //! The stream's limits on number and size of messages.
 
-use messages::Erase;
+use messages::{Erase, Filters};
 
 use super::StreamMachine;
 use super::ahead::Ahead;
@@ -39,21 +39,19 @@ impl StreamMachine {
         }
         let full = |text: &str| Err(ApiError::stream_store_failed(text).into());
         let per_subject = limit(self.config.max_msgs_per_subject);
-        let stored = self.store.subject_count(subject);
+        let stored = per_subject.map_or(0, |_| self.live_count(subject));
         let replaces = per_subject.is_some_and(|limit| stored >= limit);
         let exceeds = per_subject.is_some_and(|limit| stored + ahead.count(subject) >= limit);
         if exceeds && self.config.discard_new_per_subject && !rollup {
             return full("maximum messages per subject exceeded");
         }
-        let state = self.store.state();
+        let (messages, bytes) = self.live_totals();
         if !replaces
-            && limit(self.config.max_msgs)
-                .is_some_and(|limit| state.messages + ahead.messages >= limit)
+            && limit(self.config.max_msgs).is_some_and(|limit| messages + ahead.messages >= limit)
         {
             return full(MAX_MESSAGES);
         }
-        if limit(self.config.max_bytes)
-            .is_some_and(|limit| state.bytes + ahead.bytes + size > limit)
+        if limit(self.config.max_bytes).is_some_and(|limit| bytes + ahead.bytes + size > limit)
             && !(replaces && self.oldest_size(subject)? >= size)
         {
             return full(MAX_BYTES);
@@ -62,14 +60,8 @@ impl StreamMachine {
     }
 
     fn oldest_size(&self, subject: &[u8]) -> Result<u64, messages::Error> {
-        let Some(seq) = self.store.first_for(subject) else {
-            return Ok(0);
-        };
-        match self.store.size_of(seq) {
-            // See `read_to_decide`.
-            Err(messages::Error::Damaged { .. }) if self.config.num_replicas <= 1 => Ok(0),
-            size => Ok(size?.unwrap_or(0)),
-        }
+        self.first_live(subject)
+            .map_or(Ok(0), |seq| self.size_to_decide(seq))
     }
 
     /// Removes the oldest messages of a subject beyond `max_msgs_per_subject`.
@@ -81,8 +73,8 @@ impl StreamMachine {
         let Some(limit) = limit(self.config.max_msgs_per_subject) else {
             return Ok(());
         };
-        while self.store.subject_count(subject) > limit
-            && let Some(seq) = self.store.first_for(subject)
+        while self.live_count(subject) > limit
+            && let Some(seq) = self.first_live(subject)
         {
             self.remove(seq, Erase::No, changes)?;
         }
@@ -100,12 +92,19 @@ impl StreamMachine {
                 (msgs, bytes) => (msgs.unwrap_or(u64::MAX), bytes.unwrap_or(u64::MAX)),
             };
         loop {
-            let state = self.store.state();
-            if state.messages == 0 || (state.messages <= max_msgs && state.bytes <= max_bytes) {
+            let (messages, bytes) = self.live_totals();
+            if messages == 0 || (messages <= max_msgs && bytes <= max_bytes) {
                 return Ok(());
             }
-            self.store.remove(state.first_seq, Erase::No)?;
-            changes.removed(state.first_seq, state.first_seq);
+            let oldest = match self.held.seqs.is_empty() {
+                true => Some(self.store.state().first_seq),
+                false => self.next_live(&Filters::everything(), 0),
+            };
+            let Some(seq) = oldest else {
+                return Ok(());
+            };
+            self.store.remove(seq, Erase::No)?;
+            changes.removed(seq, seq);
         }
     }
 

@@ -162,6 +162,7 @@ impl StreamMachine {
         })?;
         if purged > 0 {
             changes.removed(before.first_seq, before.last_seq);
+            self.recount_held()?;
         }
         self.begins_at_one |= everything && purge.upto_seq == 0 && purge.keep == 0;
         if everything {

@@ -54,7 +54,7 @@ impl StreamMachine {
     fn incomplete_replacement(&self, message: &Publish) -> Option<ApiError> {
         let bucket = metadata_bucket(message)?;
         if self.config.name.strip_prefix("OBJ_") != Some(bucket)
-            || self.store.subject_count(&message.subject) == 0
+            || self.live_count(&message.subject) == 0
         {
             return None;
         }
@@ -64,7 +64,7 @@ impl StreamMachine {
             deleted,
         } = serde_json::from_slice(&message.payload).ok()?;
         let subject = self.stored_subject(&format!("$O.{bucket}.C.{nuid}").into());
-        let stored = self.store.subject_count(&subject);
+        let stored = self.live_count(&subject);
         (stored < chunks && !deleted).then(|| {
             ApiError::stream_store_failed(format_args!(
                 "{NOT_REPLACED}: only {stored} of its {chunks} chunks are stored"

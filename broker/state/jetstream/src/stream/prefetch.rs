@@ -69,7 +69,7 @@ impl StreamMachine {
 
     /// The last messages of the subjects that are written. Counters and leases depend on them.
     fn replaced_reads(&self, action: &Action) -> Vec<u64> {
-        let last = |message: &Publish| self.store.last_for(&self.stored_subject(&message.subject));
+        let last = |message: &Publish| self.last_live(&self.stored_subject(&message.subject));
         match action {
             Action::Copy(_) if !self.config.allow_msg_counter => Vec::new(),
             _ if !self.config.allow_msg_counter && !self.has_leases() => Vec::new(),
@@ -109,7 +109,7 @@ impl StreamMachine {
                     if self.config.allow_msg_schedules
                         && let Some(source) =
                             PublishHeaders::parse(&message.headers).schedule_source
-                        && let Some(source_seq) = self.store.last_for(source)
+                        && let Some(source_seq) = self.last_live(source)
                     {
                         self.plan_read(source_seq);
                     }
@@ -128,7 +128,7 @@ impl StreamMachine {
 }
 
 /// A copy that does not keep a whole read buffer alive.
-pub(super) fn detached(message: &StoredMessage) -> StoredMessage {
+fn detached(message: &StoredMessage) -> StoredMessage {
     let mut bytes =
         Bytes::from([&message.subject[..], &message.headers, &message.payload].concat());
     StoredMessage {

@@ -431,10 +431,10 @@ impl StreamMachine {
     /// Sequence of the last message that matches a subject or filter, 0 if there is none.
     fn last_for(&self, subject: &[u8]) -> u64 {
         let last = match subject::is_literal(subject) {
-            true => self.store.last_for(subject),
+            true => self.last_live(subject),
             false => {
                 let filters = Filters::one(Bytes::copy_from_slice(subject));
-                self.store.last_matching(&filters, u64::MAX)
+                self.previous_live(&filters, u64::MAX)
             }
         };
         last.unwrap_or(0)
@@ -534,6 +534,7 @@ impl StreamMachine {
         };
         if self.store.purge(&purge)? > 0 {
             changes.removed(first_seq, before_seq - 1);
+            self.recount_held()?;
         }
         Ok(())
     }
@@ -560,6 +561,7 @@ impl StreamMachine {
                 let first_seq = self.store.state().first_seq;
                 if self.store.compact(seq)? > 0 {
                     changes.removed(first_seq, seq - 1);
+                    self.recount_held()?;
                 }
                 Filters::everything()
             }

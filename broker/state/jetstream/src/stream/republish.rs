@@ -12,7 +12,7 @@ impl StreamMachine {
     /// Sequence of the last message of a subject, 0 if there is none. `None` if nothing is republished.
     pub(super) fn last_to_republish(&self, subject: &[u8]) -> Option<u64> {
         self.republish.as_ref()?;
-        Some(self.store.last_for(subject).unwrap_or(0))
+        Some(self.last_live(subject).unwrap_or(0))
     }
 
     /// The message to publish again, if the stream republishes its subject. `last_seq` is the sequence of the

@@ -158,8 +158,9 @@ impl StreamMachine {
         let is_expired = ttl
             .deadline_ns(time_ns)
             .is_some_and(|due| due <= self.now_ns());
-        // The record of a touch may follow, so a lease expires only when the restore completes.
-        if is_expired && !self.has_leases() {
+        // The record of a touch may follow, so a lease expires only when the restore completes. So does a message that
+        // may become a dead letter.
+        if is_expired && !self.has_leases() && !self.consumers.keeps_expired() {
             self.store.skip_to(seq.saturating_add(1));
             return Ok(Ok(()));
         }
@@ -232,6 +233,10 @@ impl StreamMachine {
     fn complete(&mut self, last_seq: u64, changes: &mut Changes) -> Result<(), messages::Error> {
         self.store.skip_to(last_seq.saturating_add(1));
         self.restoration = Restoration::Complete;
+        // A backup's held messages must be held again before the limits count them.
+        if self.consumers.keeps_expired() {
+            self.expire(changes)?;
+        }
         self.trim_everything(changes)?;
         self.expire(changes)?;
         self.remove_unwanted(changes)

@@ -268,7 +268,7 @@ impl StreamMachine {
             return Err(ApiError::MESSAGE_SCHEDULES_DISABLED);
         }
         // If the subject has no message any more, its schedule may just have ended by itself.
-        match self.store.last_for(scheduler) {
+        match self.last_live(scheduler) {
             Some(last_seq) if self.schedules.seq(scheduler) != Some(last_seq) => Err(invalid),
             _ => Ok(Some(Bytes::copy_from_slice(scheduler))),
         }
@@ -444,7 +444,7 @@ impl StreamMachine {
     ) -> Result<Publish, messages::Error> {
         let source = headers
             .schedule_source
-            .and_then(|source| self.store.last_for(source));
+            .and_then(|source| self.last_live(source));
         let source = match source {
             Some(seq) => self.read_to_decide(seq)?,
             None => None,

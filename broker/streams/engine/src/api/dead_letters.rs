@@ -72,7 +72,7 @@ pub(super) async fn check_deletion(local: &LocalStream, name: &str) -> Result<()
 fn warn_of_detached(replica: &Replica, name: &str) {
     let count = replica.read(|machine| {
         let detached = machine.consumers().get(name)?.state.detached()?;
-        Some(detached.redriven().len() + detached.letters().len())
+        Some(detached.redriven().len() + detached.letter_count())
     });
     if let Some(messages @ 1..) = count {
         let (account, stream) = replica.key();
@@ -81,7 +81,7 @@ fn warn_of_detached(replica: &Replica, name: &str) {
             stream,
             consumer = name,
             messages,
-            "deleting a consumer also deletes its unfinished redriven messages and their dead letters"
+            "deleting a consumer also deletes its unfinished redriven messages, their dead letters and those of expired messages"
         );
     }
 }

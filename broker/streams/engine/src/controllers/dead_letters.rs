@@ -117,8 +117,8 @@ impl Copier<'_> {
         loop {
             let slot = slots.acquire().await;
             let most = batch_size(failures);
-            let error = if let Some((target, batch)) = self.read_detached(most) {
-                self.copy_detached(target, batch).await.err()
+            let error = if let Some(next) = messages::without_waiting(|| self.read_detached(most)) {
+                self.copy_detached(next).await.err()
             } else if let Some(next) = messages::without_waiting(|| self.read(most)) {
                 self.copy(next).await.err()
             } else {
@@ -156,7 +156,12 @@ impl Copier<'_> {
             self.finish(epoch, confirmed(&seqs, &numbers, through), &[]);
             return error.map_or(Ok(()), Err);
         }
-        match next.unreadable {
+        self.make_readable(next.unreadable).await
+    }
+
+    /// Loads, fetches or repairs an original that could not be read.
+    async fn make_readable(&mut self, failure: Option<messages::Error>) -> Result<(), String> {
+        match failure {
             None => Ok(()),
             Some(messages::Error::Cold(read)) => {
                 let loaded = self.replica.load(*read).await;
@@ -270,7 +275,7 @@ fn next(machine: &StreamMachine, name: &str, working: &State, most: usize) -> Op
     };
     let mut bytes = 0;
     for (seq, letter) in waiting {
-        let original = match machine.store().get(seq) {
+        let original = match machine.original_for(consumer, seq) {
             Ok(Some(original)) => original,
             Ok(None) => {
                 next.gone.push(seq);

@@ -63,6 +63,14 @@ impl Delivery {
                 Err(wait) => return cx.search_error.map_or(Ok(Err(wait)), Err),
             };
             let stream_seq = pick.stream_seq();
+            // This spares reading the message, which may be in the archive.
+            if source.held().is_some_and(|it| it.seqs.contains(stream_seq)) {
+                self.skip_expired(now_ns, pick, source);
+                match self.budget.spend_on_fact() {
+                    true => continue,
+                    false => return Ok(Err(Wait::Turn)),
+                }
+            }
             let is_redelivery = matches!(pick, Pick::Redelivery(_));
             let delivered = match is_redelivery {
                 true => self
@@ -100,8 +108,8 @@ impl Delivery {
         }
     }
 
-    /// Skips a message that has expired but is still stored. The command that carries the progress removes it first. A
-    /// pending message stays pending until then, so that it ends like any other that the stream removes.
+    /// Skips a message that has expired but is still stored. The command that carries the progress removes or holds it
+    /// first. A pending message stays pending until then, so that it ends like any other that the stream removes.
     fn skip_expired(&mut self, now_ns: i64, pick: Pick, source: &dyn MessageSource) {
         let pending_seq = matches!(pick, Pick::Redelivery(_)).then_some(pick.stream_seq());
         let (scheduler, mut cx) = self.scheduling(source);

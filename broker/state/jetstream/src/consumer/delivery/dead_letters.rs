@@ -1,8 +1,10 @@
 //! Turns failed messages into dead letters, and settles them once the engine has copied them to the dead-letter stream.
 
+use crate::consumer::action::Action;
 use crate::consumer::config::dead_letter;
 use crate::consumer::detached::Change;
 use crate::consumer::progress::Fact;
+use crate::consumer::source::MessageSource;
 
 use super::Delivery;
 
@@ -17,6 +19,8 @@ pub(super) struct Copying {
     pub(super) error: Option<String>,
     /// The number of the last detached dead letter that the target has confirmed to this leader.
     detached_through: u64,
+    /// The stream's count of held messages when this delivery last looked at them.
+    held_additions: u64,
 }
 
 impl Delivery {
@@ -32,10 +36,11 @@ impl Delivery {
         }
     }
 
-    /// Records that the dead-letter stream has committed the detached dead letters up to this number.
-    pub fn detached_stored(&mut self, through: u64) {
+    /// Records that the dead-letter stream has committed the detached dead letters up to this number, except for
+    /// `dropped` whose originals are gone.
+    pub fn detached_stored(&mut self, through: u64, dropped: u64) {
         self.dead_letters.detached_through = through;
-        self.record_change(Change::Copied { through });
+        self.record_change(Change::Copied { through, dropped });
     }
 
     /// The last number that was passed to [`Delivery::detached_stored`]; 0 if there was none.
@@ -47,6 +52,22 @@ impl Delivery {
     pub fn dead_letter_gone(&mut self, stream_seq: u64) {
         if self.state.is_dead(stream_seq) {
             self.forget(stream_seq, &mut Vec::new());
+        }
+    }
+
+    /// Ends the wait for the acks of messages that have expired, as if the stream had removed them instead of holding them.
+    pub(super) fn forget_held(&mut self, source: &dyn MessageSource, out: &mut Vec<Action>) {
+        let seen = self.dead_letters.held_additions;
+        let Some(held) = source.held().filter(|it| it.additions != seen) else {
+            return;
+        };
+        self.dead_letters.held_additions = held.additions;
+        let pending = self.state.pending().range(held.seqs.span());
+        let exhausted = self.state.exhausted().range(held.seqs.span());
+        let seqs = (pending.map(|(seq, _)| *seq)).chain(exhausted.map(|(seq, _)| *seq));
+        let expired = seqs.filter(|seq| held.seqs.contains(*seq) && !self.state.is_dead(*seq));
+        for stream_seq in Vec::from_iter(expired) {
+            self.forget(stream_seq, out);
         }
     }
 

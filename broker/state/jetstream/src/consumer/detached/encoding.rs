@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use messages::StoredMessage;
 
+use super::expired::{Expired, Run, read_deliveries};
 use super::{Attempt, Change, Detached, Letter, LetterId, REMEMBERED_MAX, Reason};
 use crate::codec::{Damaged, Reader, UNLIMITED, Writer};
 use crate::consumer::config::dead_letter::MAX_DETAIL_BYTES;
@@ -14,6 +15,7 @@ const FINISH: u8 = 3;
 const FAIL: u8 = 4;
 const LETTER: u8 = 5;
 const COPIED: u8 = 6;
+const EXPIRED_RUN: u8 = 7;
 
 const MAX_DELIVER: u8 = 1;
 const TERMINATED: u8 = 2;
@@ -53,9 +55,14 @@ impl Change {
                 out.u8(LETTER);
                 write_letter(out, letter);
             }
-            Change::Copied { through } => {
+            Change::Expired(run) => {
+                out.u8(EXPIRED_RUN);
+                run.write(out);
+            }
+            Change::Copied { through, dropped } => {
                 out.u8(COPIED);
                 out.u64(*through);
+                out.u64(*dropped);
             }
         }
     }
@@ -81,7 +88,9 @@ impl Change {
             LETTER => Change::Letter(read_letter(input)?),
             COPIED => Change::Copied {
                 through: sequence(input)?,
+                dropped: sequence(input)?,
             },
+            EXPIRED_RUN => Change::Expired(Run::read(input)?),
             _ => return Err(input.damaged("change kind")),
         })
     }
@@ -105,6 +114,7 @@ impl Detached {
         for value in [self.last_number, self.moves, self.copied, self.dropped] {
             out.u64(value);
         }
+        self.expired.encode(out);
     }
 
     pub(crate) fn decode(input: &mut Reader) -> Result<Detached, Damaged> {
@@ -120,6 +130,7 @@ impl Detached {
         all.moves = sequence(input)?;
         all.copied = sequence(input)?;
         all.dropped = sequence(input)?;
+        all.expired = Expired::decode(input)?;
         Ok(all)
     }
 }
@@ -173,12 +184,6 @@ fn read_attempt(input: &mut Reader) -> Result<Attempt, Damaged> {
         is_in_flight: input.bool("delivery state")?,
         deadline_ns: input.i64("deadline")?,
     })
-}
-
-/// Unlike a pending message, a detached one may have had no delivery.
-fn read_deliveries(input: &mut Reader) -> Result<u32, Damaged> {
-    let deliveries = input.u64("deliveries")?;
-    u32::try_from(deliveries).map_err(|_| input.damaged("deliveries"))
 }
 
 fn write_reason(out: &mut Writer, reason: &Reason) {

@@ -94,7 +94,7 @@ fn a_redriven_message_that_fails_again_is_a_dead_letter_until_it_is_stored() {
     fail_over(&mut bench);
     let letter = bench.replicated.detached().unwrap().letters()[0].clone();
     assert_eq!((letter.reason, letter.deliveries), (Reason::MaxDeliver, 1));
-    bench.delivery.detached_stored(letter.number);
+    bench.delivery.detached_stored(letter.number, 0);
     bench.commit();
     assert!(!bench.replicated.detached().unwrap().has_messages());
 }
