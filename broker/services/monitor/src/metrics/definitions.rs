@@ -272,6 +272,8 @@ definitions! {
         "Age of the oldest message that is undelivered or unacknowledged; 0 if there is none, or the consumer is paused.";
     CONSUMER_ABANDONED: COUNTER "weir_consumer_abandoned_messages_total" ["account", "stream", "consumer"]
         "Messages that reached `max_deliver` under this leader, and were neither kept as dead letters nor block a key.";
+    CONSUMER_ISOLATED: COUNTER "weir_consumer_isolated_deliveries_total" ["account", "stream", "consumer"]
+        "Deliveries that this leader sent alone, because their messages had timed out.";
     DEAD_LETTERS_PENDING: GAUGE "weir_consumer_dead_letters_pending" ["account", "stream", "consumer"]
         "Dead letters not yet copied. Reported by the stream leader, for consumers with a dead-letter stream.";
     DEAD_LETTERS_BLOCKED: GAUGE "weir_consumer_dead_letters_blocked" ["account", "stream", "consumer"]

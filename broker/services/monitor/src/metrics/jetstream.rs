@@ -239,6 +239,7 @@ fn fill_consumer(names: [&str; 3], numbers: &ConsumerNumbers, sheet: &mut Sheet)
     if names != [OTHER; 3] {
         sheet.count(&CONSUMER_ACKS, &names, numbers.acks);
         sheet.count(&CONSUMER_ABANDONED, &names, numbers.abandoned);
+        sheet.count(&CONSUMER_ISOLATED, &names, numbers.isolated);
         sheet.count(
             &CONSUMER_OLDEST_DELIVERIES,
             &names,

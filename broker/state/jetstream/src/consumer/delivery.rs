@@ -113,8 +113,6 @@ pub struct Delivery {
     lane_memory: LaneMemory,
     redelivery: Redelivery,
     isolation: Option<Box<Isolation>>,
-    /// The consumer sequence of the last delivery by an earlier leader.
-    inherited_seq: u64,
     dead_letters: dead_letters::Copying,
     mode: Mode,
     series: Option<refusals::Series>,
@@ -163,7 +161,6 @@ impl Delivery {
             lane_memory: LaneMemory::UNLIMITED,
             redelivery: Redelivery::new(&config, &state),
             isolation: None,
-            inherited_seq: state.delivered().consumer_seq,
             dead_letters: dead_letters::Copying::default(),
             mode,
             series: None,
@@ -519,6 +516,9 @@ impl Delivery {
             return Ok(Err(Wait::Time));
         }
         let batch_limit = self.batch_limit(ack.stream_seq, candidate.deliveries);
+        if batch_limit.is_some() {
+            self.reserve_busy(now_ns, candidate.deliveries, source);
+        }
         let receiver = match &mut self.mode {
             Mode::Push(push) => Some(Receiver {
                 to: push.deliver_subject(),
@@ -555,6 +555,7 @@ impl Delivery {
             None => self.record_redriven(now_ns, &message, deliveries, source),
         }
         self.note_destination(&to, &ack);
+        self.note_unfinished(now_ns, &to, &ack);
         out.push(Action::Deliver {
             to,
             message,

@@ -37,6 +37,7 @@ pub struct ConsumerNumbers {
     /// See [`jetstream::consumer::delivery::Liveness`].
     pub acks: u64,
     pub abandoned: u64,
+    pub isolated: u64,
     /// The time since a message was last abandoned.
     pub abandoned_age: Option<Duration>,
     /// How long the consumer has had waiting messages without receiving an ack; zero if no message waits.
@@ -143,6 +144,7 @@ impl Engine {
                     numbers.num_waiting = info.num_waiting;
                     let liveness = delivery.liveness();
                     (numbers.acks, numbers.abandoned) = (liveness.acks, liveness.abandoned);
+                    numbers.isolated = liveness.isolated;
                     numbers.abandoned_age = (liveness.abandoned > 0)
                         .then(|| elapsed(liveness.last_abandoned_ns, now_ns));
                     (numbers.oldest_seq, numbers.oldest_deliveries) =

@@ -2,7 +2,10 @@
 //!
 //! A message that has timed out twice is a *suspect*. It is sent to a pull that has received nothing, and that pull
 //! then ends as if it had expired. Every response to a suspect admits one more message to such a pull, so the batches
-//! double after an outage. The next timeout of a suspect returns them to one. A suspect's last delivery is always alone.
+//! double after an outage. The next timeout of a suspect returns them to one.
+//!
+//! The last delivery of a message that has timed out at all is always alone. It also avoids the subscriptions that still
+//! work on other messages.
 //!
 //! Only the leader has this state.
 
@@ -13,7 +16,7 @@ use bytes::Bytes;
 use super::{Delivery, Mode};
 use crate::consumer::ack::{AckToken, AckVerb};
 use crate::consumer::action::Action;
-use crate::consumer::config::AckPolicy;
+use crate::consumer::config::{AckPolicy, ConsumerConfig};
 use crate::consumer::source::MessageSource;
 
 /// This many timeouts make a message a suspect.
@@ -24,6 +27,8 @@ const MAX_RESERVATION_NS: i64 = 5_000_000_000;
 const MAX_RESERVATIONS: usize = 256;
 /// Most new messages that are sent between two batches of suspects.
 const MAX_NEW_BETWEEN_SUSPECTS: u64 = 1000;
+/// Most deliveries without a response whose subscriptions are remembered.
+const MAX_UNFINISHED: usize = 4096;
 /// The number of stale entries that is tolerated without a cleanup.
 const SLACK: usize = 64;
 
@@ -36,6 +41,9 @@ pub(super) struct Isolation {
     responses: u64,
     /// By reply subject.
     reservations: BTreeMap<Bytes, Reservation>,
+    /// The recent deliveries without a response, by stream sequence, with their reply subjects. They are recorded only
+    /// while a message that was redelivered may have a last delivery ahead.
+    unfinished: BTreeMap<u64, (Bytes, Reservation)>,
     /// No reservation lasts beyond this time.
     reserved_until_ns: i64,
     /// How many new messages go before the next suspect. Otherwise messages that always time out could take every pull.
@@ -63,13 +71,25 @@ struct Failures {
     last_delivery: u32,
 }
 
-/// Keeps further messages from a subscription that has a lone suspect, because some clients refill their buffer while
-/// they work. It stays after it has lapsed, so that a worker that never responds to failed messages waits only once.
-#[derive(Debug)]
+/// Keeps further messages from a subscription that has a lone suspect or would get one next, because some clients refill
+/// their buffer while they work. It stays after it has lapsed, so that a worker that never responds to failed messages
+/// waits only once.
+#[derive(Clone, Copy, Debug)]
 struct Reservation {
     stream_seq: u64,
     deliveries: u64,
     until_ns: i64,
+}
+
+impl Reservation {
+    fn of(now_ns: i64, token: &AckToken, config: &ConsumerConfig) -> Reservation {
+        let wait_ns = config.ack_wait_of_ns(1).min(MAX_RESERVATION_NS);
+        Reservation {
+            stream_seq: token.stream_seq,
+            deliveries: token.deliveries,
+            until_ns: now_ns.saturating_add(wait_ns),
+        }
+    }
 }
 
 impl Isolation {
@@ -114,11 +134,7 @@ impl Isolation {
 
 impl Delivery {
     /// Notes that the ack wait of a pending or redriven message has ended. The end of a NAK's delay is no timeout.
-    pub(super) fn note_timeout(&mut self, stream_seq: u64, consumer_seq: u64, deliveries: u32) {
-        // The timeouts under earlier leaders are unknown, so the last delivery assumes one.
-        let may_have_timed_out = consumer_seq <= self.inherited_seq
-            && deliveries >= SUSPECT_TIMEOUTS
-            && self.is_last_delivery(deliveries.saturating_add(1));
+    pub(super) fn note_timeout(&mut self, stream_seq: u64, deliveries: u32) {
         let Some(isolation) = self.isolation_for(stream_seq) else {
             return;
         };
@@ -128,9 +144,6 @@ impl Delivery {
         }
         failures.last_delivery = deliveries;
         failures.timeouts = (failures.timeouts + 1).min(SUSPECT_TIMEOUTS);
-        if may_have_timed_out {
-            failures.timeouts = SUSPECT_TIMEOUTS;
-        }
         if failures.timeouts == SUSPECT_TIMEOUTS {
             isolation.responses = 0;
             isolation.turn = Turn::Undecided;
@@ -176,14 +189,17 @@ impl Delivery {
         if matches!(verb, AckVerb::InProgress | AckVerb::Unknown) {
             return;
         }
+        let delivery = (token.stream_seq, token.deliveries);
+        isolation.unfinished.remove(&token.stream_seq);
+        if !isolation.reservations.is_empty() {
+            (isolation.reservations).retain(|_, it| (it.stream_seq, it.deliveries) != delivery);
+        }
         let Some(failures) = isolation.failures.get(&token.stream_seq) else {
             return;
         };
         if failures.timeouts == SUSPECT_TIMEOUTS {
             isolation.responses += 1;
             isolation.share_time(now_ns);
-            let delivery = (token.stream_seq, token.deliveries);
-            (isolation.reservations).retain(|_, it| (it.stream_seq, it.deliveries) != delivery);
         }
         if !matches!(verb, AckVerb::Nak { .. }) {
             isolation.failures.remove(&token.stream_seq);
@@ -194,15 +210,62 @@ impl Delivery {
         self.config.max_deliver > 0 && i64::from(deliveries) >= self.config.max_deliver
     }
 
-    /// The most messages of a pull that gets this delivery. `None` unless the message is a suspect.
+    /// The most messages of a pull that gets this delivery. `None` if it needs no isolation.
     #[inline]
     pub(super) fn batch_limit(&self, stream_seq: u64, deliveries: u32) -> Option<u64> {
-        let isolation = self.isolation.as_ref().filter(|_| deliveries > 1)?;
-        let is_suspect = isolation.failures.get(&stream_seq)?.timeouts == SUSPECT_TIMEOUTS;
-        is_suspect.then(|| match self.is_last_delivery(deliveries) {
-            true => 1,
-            false => isolation.responses + 1,
-        })
+        let isolation = self
+            .isolation
+            .as_ref()
+            .filter(|_| deliveries > SUSPECT_TIMEOUTS)?;
+        let timeouts = isolation.failures.get(&stream_seq)?.timeouts;
+        match self.is_last_delivery(deliveries) {
+            // One timeout is enough, because those under earlier leaders are unknown.
+            true => (timeouts > 0).then_some(1),
+            false => (timeouts == SUSPECT_TIMEOUTS).then(|| isolation.responses + 1),
+        }
+    }
+
+    /// Before an isolated last delivery, reserves the subscriptions that still work on other messages. One of those
+    /// could kill the worker, and would take this message along.
+    pub(super) fn reserve_busy(
+        &mut self,
+        now_ns: i64,
+        deliveries: u32,
+        source: &dyn MessageSource,
+    ) {
+        if !self.is_last_delivery(deliveries) {
+            return;
+        }
+        let (Some(isolation), Mode::Pull(pulls)) = (&mut self.isolation, &self.mode) else {
+            return;
+        };
+        let mut unfinished = std::mem::take(&mut isolation.unfinished);
+        unfinished.retain(|_, (reply, it)| it.until_ns > now_ns && source.has_interest(reply));
+        for (reply, reservation) in unfinished.values() {
+            // A pull that has messages must end first, because its client may wait for that before it begins.
+            if !isolation.reservations.contains_key(reply) && !pulls.is_filling(reply) {
+                isolation.reserve(reply, *reservation, source);
+            }
+        }
+        isolation.unfinished = unfinished;
+    }
+
+    /// Remembers where a message went, for [`Delivery::reserve_busy`].
+    #[inline]
+    pub(super) fn note_unfinished(&mut self, now_ns: i64, to: &Bytes, token: &AckToken) {
+        let Some(isolation) = &mut self.isolation else {
+            return;
+        };
+        let has_repeated = self.state.redelivered() > self.state.exhausted().len()
+            || self.state.redriven_waiting() + self.state.redriven_in_flight() > 0;
+        if self.config.max_deliver <= 0 || !has_repeated {
+            return isolation.unfinished.clear();
+        }
+        if isolation.unfinished.len() >= MAX_UNFINISHED {
+            isolation.unfinished.pop_first();
+        }
+        let reservation = Reservation::of(now_ns, token, &self.config);
+        (isolation.unfinished).insert(token.stream_seq, (Bytes::copy_from_slice(to), reservation));
     }
 
     /// Counts a delivery towards the pull at the front of the queue, and ends that pull at `batch_limit`.
@@ -234,12 +297,8 @@ impl Delivery {
             false => 0,
         };
         if batch_limit == Some(1) {
-            let wait_ns = self.config.ack_wait_of_ns(1).min(MAX_RESERVATION_NS);
-            let reservation = Reservation {
-                stream_seq: token.stream_seq,
-                deliveries: token.deliveries,
-                until_ns: now_ns.saturating_add(wait_ns),
-            };
+            self.liveness.isolated += 1;
+            let reservation = Reservation::of(now_ns, token, &self.config);
             isolation.reserve(&ended.reply, reservation, source);
         }
     }

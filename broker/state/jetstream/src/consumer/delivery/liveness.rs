@@ -10,6 +10,8 @@ pub struct Liveness {
     pub acks: u64,
     /// Messages that reached `max_deliver` without a dead-letter stream, and are not delivered again.
     pub abandoned: u64,
+    /// Deliveries that were sent alone, because their messages had timed out.
+    pub isolated: u64,
     /// The stream times of the last ack and of the last abandoned message.
     pub last_ack_ns: i64,
     pub last_abandoned_ns: i64,

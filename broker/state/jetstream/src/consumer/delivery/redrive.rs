@@ -265,7 +265,7 @@ impl Delivery {
             && until_ns <= now_ns
             && let Some(attempt) = self.redriven(stream_seq).map(|it| it.attempt)
         {
-            self.note_timeout(stream_seq, attempt.consumer_seq, attempt.deliveries);
+            self.note_timeout(stream_seq, attempt.deliveries);
             self.retry_redriven(now_ns, stream_seq, attempt, until_ns, out);
         }
     }

@@ -69,7 +69,7 @@ impl Delivery {
         let gives_up = self.gives_up_at_once() || self.config.max_deliver == 1;
         for stream_seq in expired {
             if let Some(pending) = self.state.pending().get(&stream_seq).copied() {
-                self.note_timeout(stream_seq, pending.consumer_seq, pending.deliveries);
+                self.note_timeout(stream_seq, pending.deliveries);
             }
             let pending = self.state.pending().get(&stream_seq);
             let due_ns = pending.map_or(now_ns, |pending| deadline_ns(&self.config, pending));

@@ -88,7 +88,6 @@ impl Delivery {
         self.series = None;
         self.refused_run = None;
         self.isolation = None;
-        self.inherited_seq = 0;
         self.last_delivered_ns = None;
         self.last_acked_ns = None;
         let (scheduler, mut cx) = self.scheduling(source);

@@ -32,6 +32,11 @@ impl Waiting {
 }
 
 impl Pulls {
+    /// Whether a waiting pull with this reply subject has received messages.
+    pub(in crate::consumer::delivery) fn is_filling(&self, reply: &Bytes) -> bool {
+        (self.waiting.iter()).any(|it| it.delivered > 0 && it.reply == *reply)
+    }
+
     /// Takes the place of [`Pulls::delivered`] if the message that was just sent brings the first pull to `limit`.
     /// Otherwise it does nothing, and returns `None`.
     pub(in crate::consumer::delivery) fn end_at_limit(

@@ -1,3 +1,7 @@
+use std::collections::BTreeSet;
+
+use proptest::prelude::*;
+
 use super::harness::*;
 
 use crate::consumer::ack::AckToken;
@@ -150,4 +154,88 @@ fn suspects_that_succeed_get_as_much_time_as_a_backlog() {
         received.len()
     });
     assert_eq!(sizes, [1, 4, 1, 1, 1, 1, 1, 1, 4, 1]);
+}
+
+#[test]
+fn a_last_delivery_avoids_a_subscription_that_has_other_messages() {
+    let config = ConsumerConfig {
+        max_deliver: 3,
+        ..explicit()
+    };
+    let mut bench = Bench::new(config, 1);
+    bench.fetch("1", "lost");
+    bench.after(ACK_WAIT);
+    bench.fetch("1", "lost");
+    bench.after(ACK_WAIT - SECOND);
+    bench.publish("a");
+    assert_eq!(bench.pull("1", "r"), ["r <- 1.2.3/0"]);
+    bench.after(SECOND);
+    assert!(bench.pull(TEN, "r").is_empty());
+    assert_eq!(bench.delivery.liveness().isolated, 0);
+    assert_eq!(bench.ack("1.2.3", "+ACK", ""), ["r <- 3.1.4/0", ENDED]);
+    assert_eq!(bench.delivery.liveness().isolated, 1);
+}
+
+/// A worker whose subscription lasts until a message kills it. That loses everything in its buffer.
+#[derive(Default)]
+struct Worker {
+    restarts: u32,
+    buffer: Vec<AckToken>,
+}
+
+proptest! {
+    #[test]
+    fn no_message_is_given_up_because_of_a_poison_neighbour(
+        max_deliver in 3..=10i64,
+        batch in 1..12u64,
+        poison in prop::collection::btree_set(1..=12u64, 1..4),
+        worker_count in 1..4usize,
+        refills in any::<bool>(),
+        steps in prop::collection::vec((0..12u8, 0..3usize), 0..150),
+    ) {
+        let config = ConsumerConfig { max_deliver, ..explicit() };
+        let mut bench = Bench::new(config, 6);
+        let mut workers = Vec::from_iter((0..worker_count).map(|_| Worker::default()));
+        let request = format!(r#"{{"batch":{batch},"no_wait":true}}"#);
+        // The rounds at the end finish every message.
+        let round = [(0u8, 0usize), (5, 0), (0, 0), (5, 0), (9, 0)];
+        for (kind, index) in steps.into_iter().chain(round.repeat(100)) {
+            let working = match kind {
+                5..=7 => vec![index % worker_count],
+                // Workers are quick, so they finish before time passes.
+                9 | 10 => Vec::from_iter(0..worker_count),
+                _ => Vec::new(),
+            };
+            for index in working {
+                let worker = &mut workers[index];
+                let received = std::mem::take(&mut worker.buffer);
+                if received.iter().any(|it| poison.contains(&it.stream_seq)) {
+                    let reply = format!("inbox.{index}.{}", worker.restarts);
+                    bench.stream.deaf.insert(reply.into());
+                    worker.restarts += 1;
+                } else {
+                    respond(&mut bench, &received, "+ACK");
+                }
+            }
+            bench.commit();
+            let index = index % worker_count;
+            let worker = &mut workers[index];
+            match kind {
+                0..=4 if refills || worker.buffer.is_empty() => {
+                    let reply = format!("inbox.{index}.{}", worker.restarts);
+                    worker.buffer.extend(bench.fetch(&request, &reply));
+                    bench.delivery.interest_lost(reply.as_bytes());
+                }
+                8 | 11 if bench.stream.last_seq < 12 => bench.publish("a"),
+                9 => drop(bench.after(ACK_WAIT)),
+                10 => drop(bench.change_leader()),
+                _ => {}
+            }
+        }
+        bench.commit();
+        let given_up = BTreeSet::from_iter(bench.replicated.exhausted().keys().copied());
+        let published = BTreeSet::from_iter(1..=bench.stream.last_seq);
+        prop_assert_eq!(given_up, &poison & &published);
+        prop_assert_eq!(BTreeSet::from_iter(bench.done), &published - &poison);
+    }
 }
