@@ -108,10 +108,12 @@ impl Parts {
     }
 
     /// Removes the messages in `gaps`, which ascend, and then passes each part to `inspect`. One part is open at a time.
+    /// It erases those that it removes, until about `erasures_max` are erased.
     pub(super) fn trim(
         &mut self,
         replica: &Replica,
         gaps: impl Iterator<Item = RangeInclusive<u64>>,
+        mut erasures_max: u64,
         mut inspect: impl FnMut(&dyn MessageStore) -> Result<(), MachineError>,
     ) -> Result<(), MachineError> {
         let mut gaps = gaps.peekable();
@@ -119,7 +121,17 @@ impl Parts {
             let last_seq = store.last_seq();
             let bytes = store.bytes();
             while let Some(gap) = gaps.peek() {
-                while remove_some(store, gap, Erase::No)? {}
+                let mut has_more = true;
+                while has_more {
+                    let erase = if erasures_max > 0 {
+                        Erase::Yes
+                    } else {
+                        Erase::No
+                    };
+                    let before = store.state().messages;
+                    has_more = remove_some(store, gap, erase)?;
+                    erasures_max = erasures_max.saturating_sub(before - store.state().messages);
+                }
                 if gaps.next_if(|gap| *gap.end() <= last_seq).is_none() {
                     break;
                 }

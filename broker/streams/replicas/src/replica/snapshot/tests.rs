@@ -256,6 +256,27 @@ async fn a_message_erased_meanwhile_is_erased_on_the_receiver() {
 }
 
 #[tokio::test]
+async fn a_message_erased_after_it_was_sent_is_erased_on_the_receiver() {
+    let first = testing::env();
+    let second = testing::env();
+    let (leader, follower) = (open(&first), open(&second));
+    let precious = Publish {
+        subject: "a".into(),
+        payload: Bytes::from_static(PRECIOUS),
+        ..Publish::default()
+    };
+    apply(&[&leader], Action::PublishBatch(vec![precious]));
+    fill(&[&leader], 100);
+    let sent = resume(&leader, &follower, 1).unwrap();
+    assert!((1..100).contains(&sent), "{sent}");
+    apply(&[&leader], delete(1, false));
+    assert!(resume(&leader, &follower, usize::MAX).unwrap() < 100);
+    assert!(content(&follower) == content(&leader));
+    let streams = second.options.store_dir.join("streams");
+    assert!(!testing::corrupt(&*second.fs, &streams, PRECIOUS));
+}
+
+#[tokio::test]
 async fn a_catch_up_that_outgrows_the_replica_becomes_a_full_one_early() {
     let first = testing::env();
     let second = testing::env();

@@ -29,7 +29,8 @@ use crate::replica::error::{check_writable, store_error};
 const FREE_PER_MERGE: u64 = 3;
 /// An incremental transfer that has outgrown the replica restarts as a full one, once its indexes reach this size.
 const RESTART_INDEX_BYTES_MIN: u64 = 16 << 20;
-/// If more messages than this may have to be erased, the whole store is replaced instead of merged.
+/// If more messages than this may have to be erased, the whole store is replaced instead of merged. It also limits
+/// the erasures among the received messages.
 const ERASURES_MAX: u64 = 65_536;
 const NEEDS_EVERYTHING: &str = "replica cannot catch up incrementally; asking for a full snapshot";
 /// How long a broken transfer can be resumed.
@@ -348,7 +349,11 @@ impl Writer {
         let own_seq = replica.read(|machine| machine.store().last_seq());
         let mut counts = Counts::default();
         let gaps = self.summary.gaps(end.first_seq);
-        let checked = staged.parts.trim(replica, gaps, |store| {
+        // A message can be erased after it was sent, and the snapshot does not say which one was.
+        let applied = replica.read(StreamMachine::applied_index);
+        let may_have_erased = self.summary.erased_until > applied && !received.config().deny_delete;
+        let erasures_max = if may_have_erased { ERASURES_MAX } else { 0 };
+        let checked = staged.parts.trim(replica, gaps, erasures_max, |store| {
             counts.all += store.state().messages;
             counts.new += store.count_matching(&Filters::everything(), own_seq + 1);
             references::check(replica, store, received.archive())
