@@ -219,11 +219,16 @@ impl Permissions {
         let Some(compiled) = &self.compiled else {
             return true;
         };
-        compiled
-            .publish_allow
-            .as_ref()
-            .is_none_or(|allow| allow.has_interest(subject))
+        let allow = compiled.publish_allow.as_ref();
+        (allow.is_none_or(|allow| allow.has_interest(subject))
+            || self.can_publish_short_ack(subject))
             && !compiled.publish_deny.has_interest(subject)
+    }
+
+    /// An entry with the nine tokens of a short ack subject also allows the same ack with its consumer's ID.
+    #[cold]
+    fn can_publish_short_ack(&self, subject: &[u8]) -> bool {
+        wire::reserved::short_ack(subject).is_some_and(|short| self.can_publish(&short))
     }
 
     /// Whether a deny entry for publishing matches this subject, whatever is allowed.

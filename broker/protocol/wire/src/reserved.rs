@@ -82,6 +82,17 @@ pub fn is_consumer_reply(reply: &[u8]) -> bool {
     reply.starts_with(ACK) || reply.starts_with(FLOW_CONTROL)
 }
 
+/// The short form of an ack subject that repeats its names and ends with an ID, as a broker with leafnodes writes it:
+/// `$JS.ACK.<stream>.<consumer>.<stream>.<consumer>.<five numbers>.<id>`. `None` for any other subject.
+pub fn short_ack(subject: &[u8]) -> Option<Vec<u8>> {
+    let rest = subject.strip_prefix(ACK)?;
+    let mut dots = memchr::memchr_iter(b'.', rest);
+    let (names, repeated) = rest.split_at(dots.nth(1)? + 1);
+    let before_id = dots.nth(6)?;
+    let is_identified = dots.next().is_none() && repeated.starts_with(names);
+    is_identified.then(|| [ACK, &rest[names.len()..before_id]].concat())
+}
+
 /// Whether interest in this subject serves the links themselves, and so is exempt from permissions.
 pub fn is_link_control(subject: &[u8]) -> bool {
     subject.starts_with(LOOP_MARKER) && subject::is_literal(subject) || is_gateway_reply(subject)
@@ -134,6 +145,22 @@ fn is_gateway_reply(subject: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_an_identified_ack_has_a_short_form() {
+        let short = short_ack(b"$JS.ACK.S.C.S.C.1.2.3.4.5.id").unwrap();
+        assert_eq!(short, b"$JS.ACK.S.C.1.2.3.4.5");
+        for other in [
+            "$JS.ACK.S.C.1.2.3.4.5",
+            "$JS.ACK.S.C.S.C.1.2.3.4.5",
+            "$JS.ACK.S.C.S.C.1.2.3.4.5.id.more",
+            "$JS.ACK.S.C.S.CC.1.2.3.4.5.id",
+            "$JS.ACK.hub.hash.S.C.1.2.3.4.5.id",
+            "$JS.FC.S.C.S.C.1.2.3.4.5.id",
+        ] {
+            assert_eq!(short_ack(other.as_bytes()), None, "{other}");
+        }
+    }
 
     #[test]
     fn the_deliver_subjects_of_mirrors_and_inboxes_stay_open() {

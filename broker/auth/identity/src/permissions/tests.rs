@@ -169,3 +169,16 @@ fn a_malformed_deny_allows_nothing() {
         }
     }
 }
+
+#[test]
+fn permission_for_short_acks_covers_identified_acks_of_that_consumer() {
+    let own = b"$JS.ACK.S.C.S.C.1.2.3.4.5.id";
+    for entry in ["$JS.ACK.S.C.>", "$JS.ACK.S.C.*.*.*.*.*"] {
+        let entries = [entry];
+        let allowed = publish(Some(&entries), &[]);
+        assert!(allowed.can_publish(own), "{entry}");
+        assert!(!allowed.can_publish(b"$JS.ACK.S.D.S.D.1.2.3.4.5.id"));
+        assert!(!allowed.can_publish(b"$JS.ACK.S.D.S.C.1.2.3.4.5.id"));
+        assert!(!publish(Some(&entries), &entries).can_publish(own));
+    }
+}

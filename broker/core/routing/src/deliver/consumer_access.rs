@@ -86,8 +86,11 @@ impl<'a> Consumer<'a> {
 
     /// Only an entry for acks counts. Otherwise denying the API would stop no delivery.
     fn has_ack_grant(&self, permissions: &Permissions) -> bool {
+        let short = reserved::short_ack(self.ack_subject);
+        let forms = [Some(self.ack_subject), short.as_deref()];
         let is_grant = |entry: &[u8]| {
-            entry.starts_with(reserved::ACK) && subject::matches(entry, self.ack_subject)
+            let mut forms = forms.iter().flatten();
+            entry.starts_with(reserved::ACK) && forms.any(|form| subject::matches(entry, form))
         };
         allowed(permissions).any(is_grant) && permissions.can_publish(self.ack_subject)
     }
