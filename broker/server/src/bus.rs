@@ -114,6 +114,10 @@ impl Bus for HubBus {
         self.account(account).has_leafnode_interest(subject)
     }
 
+    fn is_configured_for_leafnodes(&self) -> bool {
+        self.hub.leaves.is_configured()
+    }
+
     fn reply_backlog(&self, account: &str, subject: &str) -> Backlog {
         let backlog = self.account(account).reply_backlog(subject.as_bytes());
         Backlog {

@@ -149,6 +149,12 @@ impl Leaves {
         self.options.load_full()
     }
 
+    /// Whether there is a listener or a remote.
+    pub fn is_configured(&self) -> bool {
+        let options = self.options.load();
+        options.listener.is_some() || !options.remotes.is_empty()
+    }
+
     /// 0 without a listener.
     pub fn port(&self) -> u16 {
         self.port.load(Ordering::Relaxed)

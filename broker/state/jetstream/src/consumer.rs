@@ -32,7 +32,7 @@ pub use config::{
     AckPolicy, ConsumerConfig, CopyingStream, CreateLimits, DeliverPolicy, PriorityPolicy,
     ReplayPolicy, StreamFacts, validate_create, validate_restored, validate_update,
 };
-pub use delivery::{Delivery, End, PullSnapshot, Setup, Step};
+pub use delivery::{AckOrigin, Delivery, End, Issuer, PullSnapshot, Setup, Step};
 pub use info::{
     BlockedKey, ConsumerInfo, DeadLetterInfo, DeliveryRateInfo, LiveInfo, PriorityGroupState,
     PriorityInfo, SchedulingInfo, SequenceInfo,

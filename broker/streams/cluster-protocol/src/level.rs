@@ -69,6 +69,8 @@ features! {
         ConfirmedDowntime,
         /// A log entry makes a stream inherit TTLs and accept touches.
         BucketLeases,
+        /// Ack subjects may end with their consumer's ID. An older leader would not receive such acks.
+        IdentifiedAcks,
     }
 }
 

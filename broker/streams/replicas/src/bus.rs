@@ -197,6 +197,10 @@ pub trait Bus: Send + Sync {
     fn has_leafnode_interest(&self, _account: &str, _subject: &[u8]) -> bool {
         false
     }
+    /// Whether this server accepts leafnodes or has remotes, even if no link is up.
+    fn is_configured_for_leafnodes(&self) -> bool {
+        false
+    }
     /// The backlog of the subscribers of `subject`. It is empty for a bus without queues.
     fn backlog(&self, _account: &str, _subject: &str) -> Backlog {
         Backlog::default()

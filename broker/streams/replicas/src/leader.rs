@@ -5,6 +5,7 @@
 //! A round is bounded and yields to other streams. Deliveries do not wait for the disk, and are shared with other
 //! workers when there are many. Direct gets bypass the task.
 
+mod ack_scope;
 mod atomic;
 mod consumer_lock;
 mod consumers;
@@ -32,6 +33,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+pub use ack_scope::ack_subjects;
 use bytes::Bytes;
 pub use consumer_lock::ConsumerLock;
 use consumers::Rest;
@@ -46,7 +48,7 @@ use outbox::Outbox;
 use parking_lot::Mutex;
 pub use stream::LocalStream;
 use subscriptions::Subscriptions;
-pub use subscriptions::{DIRECT_GROUP, Requests, ack_subjects};
+pub use subscriptions::{DIRECT_GROUP, Requests};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 pub use updates::Update;

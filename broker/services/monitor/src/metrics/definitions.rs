@@ -264,6 +264,8 @@ definitions! {
         "Waiting pull requests. Reported by the stream leader.";
     CONSUMER_ACKS: COUNTER "weir_consumer_acks_total" ["account", "stream", "consumer"]
         "Acks, terminations and progress reports under this leader; for a consumer without acks, deliveries.";
+    CONSUMER_IGNORED_ACKS: COUNTER "weir_consumer_ignored_acks_total" ["account", "stream", "consumer"]
+        "Acks under this leader that were meant for a consumer of the same names at another site, or for a deleted one.";
     CONSUMER_STALLED: GAUGE "weir_consumer_stalled_seconds" ["account", "stream", "consumer"]
         "How long messages have waited for workers without any ack; 0 if none wait, or the consumer is paused.";
     CONSUMER_OLDEST_DELIVERIES: GAUGE "weir_consumer_oldest_message_deliveries" ["account", "stream", "consumer"]

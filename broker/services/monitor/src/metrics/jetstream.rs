@@ -238,6 +238,7 @@ fn fill_consumer(names: [&str; 3], numbers: &ConsumerNumbers, sheet: &mut Sheet)
     // These counters are not summed under "other", because the sum would fall whenever a consumer leaves it.
     if names != [OTHER; 3] {
         sheet.count(&CONSUMER_ACKS, &names, numbers.acks);
+        sheet.count(&CONSUMER_IGNORED_ACKS, &names, numbers.ignored_acks);
         sheet.count(&CONSUMER_ABANDONED, &names, numbers.abandoned);
         sheet.count(&CONSUMER_ISOLATED, &names, numbers.isolated);
         sheet.count(

@@ -16,24 +16,50 @@ pub struct AckToken {
     pub num_pending: u64,
 }
 
-/// The part of ack subjects that is the same for all deliveries of a consumer:
-/// `$JS.ACK.<stream>.<consumer>.`.
+/// The parts of ack subjects that are the same for all deliveries of a consumer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AckPrefix(Bytes);
+pub struct AckPrefix {
+    /// `$JS.ACK.<stream>.<consumer>.`, or the same with two more tokens before the stream.
+    start: Bytes,
+    /// `.<id>`, or nothing.
+    end: Bytes,
+}
 
 impl AckPrefix {
     /// The prefix of all the consumer's ack subjects.
     pub fn as_bytes(&self) -> &[u8] {
-        &self.0
+        &self.start
     }
 
     pub fn new(stream: &str, consumer: &str) -> AckPrefix {
-        AckPrefix(Bytes::from(format!("$JS.ACK.{stream}.{consumer}.")))
+        AckPrefix {
+            start: Bytes::from(format!("$JS.ACK.{stream}.{consumer}.")),
+            end: Bytes::new(),
+        }
+    }
+
+    /// The form of these subjects that ends with the consumer's ID. Clients accept such a token only in the long form, so
+    /// a short prefix repeats its names in place of the domain and the account hash. It thereby keeps its beginning, which
+    /// permissions and exports match.
+    pub fn identified(&self, id: &str) -> AckPrefix {
+        let names = &self.start[wire::reserved::ACK.len()..];
+        let is_short = names.iter().filter(|byte| **byte == b'.').count() == 2;
+        let start = match is_short {
+            true => Bytes::from([&self.start[..], names].concat()),
+            false => self.start.clone(),
+        };
+        let end = Bytes::from(format!(".{id}"));
+        AckPrefix { start, end }
+    }
+
+    /// The length of an ack subject without its numbers.
+    pub fn fixed_length(&self) -> usize {
+        self.start.len() + self.end.len()
     }
 
     /// Appends the whole ack subject of one delivery to `out`.
     pub fn write(&self, token: &AckToken, out: &mut Vec<u8>) {
-        out.extend_from_slice(&self.0);
+        out.extend_from_slice(&self.start);
         push_number(out, token.deliveries);
         out.push(b'.');
         push_number(out, token.stream_seq);
@@ -46,6 +72,9 @@ impl AckPrefix {
         push_number(out, token.time_ns.unsigned_abs());
         out.push(b'.');
         push_number(out, token.num_pending);
+        if !self.end.is_empty() {
+            out.extend_from_slice(&self.end);
+        }
     }
 
     /// Length of the ack subject of one delivery.
@@ -58,7 +87,7 @@ impl AckPrefix {
             token.num_pending,
         ];
         let digits: usize = numbers.into_iter().map(digits).sum();
-        self.0.len() + digits + usize::from(token.time_ns < 0) + numbers.len() - 1
+        self.fixed_length() + digits + usize::from(token.time_ns < 0) + numbers.len() - 1
     }
 }
 
@@ -69,17 +98,21 @@ fn digits(number: u64) -> usize {
 /// A parsed ack subject: the consumer that it belongs to, and the delivery that it identifies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AckSubject<'a> {
-    /// The JetStream domain of the 11 token form; empty for none.
+    /// The JetStream domain of the long form; empty for none.
     pub domain: &'a [u8],
+    /// The account hash of the long form; empty in the short form.
+    pub account: &'a [u8],
     pub stream: &'a [u8],
     pub consumer: &'a [u8],
     pub token: AckToken,
+    /// The [ID](super::Issuer) of the consumer that wrote the subject; empty if it has none.
+    pub id: &'a [u8],
 }
 
 impl<'a> AckSubject<'a> {
     /// Reads `$JS.ACK.<stream>.<consumer>.<deliveries>.<sseq>.<cseq>.<time>.<pending>` or the
-    /// longer form that puts `<domain>.<account hash>.` before the stream and may end with tokens
-    /// that are ignored. `None` if it is neither.
+    /// longer form that puts `<domain>.<account hash>.` before the stream and may end with an
+    /// ID. `None` if it is neither.
     pub fn parse(subject: &'a [u8]) -> Option<AckSubject<'a>> {
         let rest = subject.strip_prefix(b"$JS.ACK.")?;
         AckSubject::parse_short(rest).or_else(|| AckSubject::parse_long(rest))
@@ -92,10 +125,20 @@ impl<'a> AckSubject<'a> {
 
     fn parse_long(text: &'a [u8]) -> Option<AckSubject<'a>> {
         let (domain, rest) = split_token(text)?;
-        let (_account, rest) = split_token(rest.get(1..)?)?;
+        let (account, rest) = split_token(rest.get(1..)?)?;
         let (ack, rest) = AckSubject::parse_from_stream(rest.get(1..)?)?;
         let domain = if domain == b"_" { &[] } else { domain };
-        matches!(rest, [] | [b'.', ..]).then_some(AckSubject { domain, ..ack })
+        let id = match rest {
+            [] => rest,
+            [b'.', id @ ..] => id,
+            _ => return None,
+        };
+        Some(AckSubject {
+            domain,
+            account,
+            id,
+            ..ack
+        })
     }
 
     /// Parses the tokens from the stream name to the pending count. Also returns the rest of the text.
@@ -112,9 +155,11 @@ impl<'a> AckSubject<'a> {
         Some((
             AckSubject {
                 domain: &[],
+                account: &[],
                 stream,
                 consumer,
                 token,
+                id: &[],
             },
             rest,
         ))

@@ -13,6 +13,7 @@ mod deferral;
 mod exhaustion;
 mod inactivity;
 mod isolation;
+mod issuer;
 mod leases;
 mod liveness;
 mod memory;
@@ -50,6 +51,7 @@ use choice::Candidate;
 pub use dead_letters::MAX_DEAD_LETTERS_WAITING;
 pub use exhaustion::MAX_BLOCKED_KEYS;
 use isolation::Isolation;
+pub use issuer::{AckOrigin, Issuer};
 pub use liveness::{Liveness, Unfinished};
 use pace::Pace;
 use priority::Load;
@@ -67,6 +69,7 @@ pub struct Setup<'a> {
     /// The stream's name in ack and flow control subjects, after the domain and account hash if they are included.
     pub stream: &'a str,
     pub consumer: &'a str,
+    pub issuer: Issuer,
     pub config: Arc<ConsumerConfig>,
     /// The replicated state, with everything committed applied.
     pub state: State,
@@ -103,6 +106,7 @@ enum Mode {
 pub struct Delivery {
     config: Arc<ConsumerConfig>,
     ack_prefix: AckPrefix,
+    issuer: Issuer,
     state: State,
     progress: Progress,
     recorded: deferral::Recorded,
@@ -141,6 +145,7 @@ impl Delivery {
         let Setup {
             stream,
             consumer,
+            issuer,
             config,
             state,
             max_message_bytes,
@@ -152,6 +157,7 @@ impl Delivery {
         };
         let mut delivery = Delivery {
             ack_prefix: AckPrefix::new(stream, consumer),
+            issuer,
             progress: Progress::default(),
             recorded: deferral::Recorded::default(),
             scheduler: Scheduler::new(&state),
@@ -556,6 +562,7 @@ impl Delivery {
         }
         self.note_destination(&to, &ack);
         self.note_unfinished(now_ns, &to, &ack);
+        self.issuer.note_delivery(&ack);
         out.push(Action::Deliver {
             to,
             message,

@@ -36,6 +36,7 @@ pub struct ConsumerNumbers {
     pub delivery_rate: Option<DeliveryRateInfo>,
     /// See [`jetstream::consumer::delivery::Liveness`].
     pub acks: u64,
+    pub ignored_acks: u64,
     pub abandoned: u64,
     pub isolated: u64,
     /// The time since a message was last abandoned.
@@ -145,6 +146,7 @@ impl Engine {
                     let liveness = delivery.liveness();
                     (numbers.acks, numbers.abandoned) = (liveness.acks, liveness.abandoned);
                     numbers.isolated = liveness.isolated;
+                    numbers.ignored_acks = liveness.ignored_acks;
                     numbers.abandoned_age = (liveness.abandoned > 0)
                         .then(|| elapsed(liveness.last_abandoned_ns, now_ns));
                     (numbers.oldest_seq, numbers.oldest_deliveries) =

@@ -104,11 +104,10 @@ impl PullBuffer {
         }
         let (bus, account) = (router.cluster.env.bus.clone(), local.replica.account());
         let ids = ack_subjects(&local.replica)
-            .map(|subject| bus.subscribe(&account, &subject, self.hold.clone()));
-        let listening = Listening {
-            bus,
-            ids: ids.into(),
-        };
+            .into_iter()
+            .map(|subject| bus.subscribe(&account, &subject, self.hold.clone()))
+            .collect();
+        let listening = Listening { bus, ids };
         router.cluster.tasks.spawn(async move {
             local.until_successor_serves().await;
             sleep(ACK_LINGER).await;

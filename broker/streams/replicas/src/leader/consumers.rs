@@ -28,6 +28,7 @@ use messages::Filters;
 pub use progress::Collected;
 pub use requests::nobody_listens;
 
+use super::ack_scope::{self, AckScope};
 use super::interest::InterestWatch;
 use crate::bus::Outgoing;
 use crate::leader::pacing::Pacer;
@@ -42,8 +43,9 @@ const DISTANT_NS: i64 = 1_000_000_000;
 #[derive(Default)]
 pub struct Consumers {
     account: String,
-    /// The tokens that name the stream in ack and flow control subjects.
-    ack_stream: String,
+    ack_scope: Arc<AckScope>,
+    /// Ack subjects carry their consumer's ID. Once true, it stays so under this leader.
+    identifies_acks: bool,
     all: Registry<String, Consumer>,
     feed: Feed,
     mailbox: Arc<Mailbox>,
@@ -159,13 +161,27 @@ impl Consumers {
 
     /// Starts a delivery for each of the stream's existing consumers.
     pub(crate) fn load(&mut self, replica: &Replica) {
-        self.ack_stream = super::subscriptions::ack_stream(replica);
+        self.ack_scope = Arc::new(AckScope::of(replica));
+        self.update_ack_form(replica);
         let names: Vec<String> =
             replica.read(|machine| machine.consumers().keys().cloned().collect());
         for name in names {
             self.open(replica, &name);
             if let Some((_, consumer)) = self.all.id(&name).and_then(|id| self.all.get_mut(id)) {
                 consumer.delivery.take_over(replica.now_ns());
+            }
+        }
+    }
+
+    /// Begins to identify acks once the feature level has risen, or a reload has added leafnodes.
+    fn update_ack_form(&mut self, replica: &Replica) {
+        if self.identifies_acks || !ack_scope::identifies_acks(replica) {
+            return;
+        }
+        self.identifies_acks = true;
+        for id in Vec::from_iter(self.all.ids()) {
+            if let Some((_, consumer)) = self.all.get_mut(id) {
+                consumer.delivery.identify_acks();
             }
         }
     }

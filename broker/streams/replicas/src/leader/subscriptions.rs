@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use budget::{Reason, Share, Ticket};
 use jetstream::ApiError;
 use jetstream::api::publish::PubAckWriter;
-use jetstream::config::source::short_hash;
 
+use super::ack_scope::{AckScope, ack_subjects};
 use super::rate_limit::RateLimit;
 use super::{GetHandler, Leadership, LocalStream};
 use crate::bus::{Bus, Handler, Incoming, Trace};
@@ -35,42 +35,17 @@ pub struct Subscriptions {
 /// The queue group of the servers that answer a stream's direct gets.
 pub const DIRECT_GROUP: &str = "_sys_";
 
-/// Both forms of the stream's ack subjects. Their tokens are matched by position, so that a permission for one consumer
-/// cannot be used to ack for another.
-pub fn ack_subjects(replica: &Replica) -> [String; 2] {
-    let (stream, scope) = (replica.key().1, scope(replica));
-    [
-        format!("$JS.ACK.{stream}.*.*.*.*.*.*"),
-        format!("$JS.ACK.{scope}{stream}.*.*.*.*.*.>"),
-    ]
-}
-
-/// The tokens that name the stream in the ack and flow control subjects that this server sends.
-pub(super) fn ack_stream(replica: &Replica) -> String {
-    match replica.env.options.has_scoped_acks {
-        true => scope(replica) + &replica.key().1,
-        false => replica.key().1,
-    }
-}
-
-/// `<domain>.<account hash>.`, which precedes the stream in the long form of a subject.
-fn scope(replica: &Replica) -> String {
-    let domain = match replica.env.options.domain.as_str() {
-        "" => "_",
-        domain => domain,
-    };
-    format!("{domain}.{}.", short_hash(replica.account().as_bytes()))
-}
-
 impl Subscriptions {
     /// Listens for publishes to the stream and for acknowledgements.
     pub(crate) fn open(local: &Arc<LocalStream>, leadership: &Arc<Leadership>) -> Self {
         let replica = &local.replica;
         let bus = replica.env.bus.clone();
-        let (account, stream) = (replica.account(), ack_stream(replica));
-        let acks = ack_subjects(replica).map(|subject| (RequestKind::Ack, subject));
+        let account = replica.account();
+        let stream = AckScope::of(replica).stream_tokens;
+        let acks = ack_subjects(replica).into_iter();
+        let acks = acks.map(|subject| (RequestKind::Ack, subject));
         let flow_control = [(RequestKind::FlowControl, format!("$JS.FC.{stream}.*.*"))];
-        let requests = acks.into_iter().chain(flow_control).map(|(kind, subject)| {
+        let requests = acks.chain(flow_control).map(|(kind, subject)| {
             let handler = Requests::new(&bus, leadership, kind);
             Listening::open(&bus, &account, &subject, handler)
         });

@@ -29,6 +29,22 @@ fn a_written_subject_is_read_back() {
 }
 
 #[test]
+fn an_identified_subject_keeps_its_beginning_and_has_twelve_tokens() {
+    for (stream, start) in [("S", "S.C.S.C"), ("hub.hash.S", "hub.hash.S.C")] {
+        let prefix = AckPrefix::new(stream, "C").identified("id");
+        let token = token(1, 42, 7);
+        let mut subject = Vec::new();
+        prefix.write(&token, &mut subject);
+        let expected = format!("$JS.ACK.{start}.1.42.7.1700000000000.12.id");
+        assert_eq!(subject, expected.as_bytes());
+        assert_eq!(prefix.length(&token), subject.len());
+        let parsed = AckSubject::parse(&subject).unwrap();
+        assert_eq!([parsed.stream, parsed.consumer], [b"S", b"C"]);
+        assert_eq!((parsed.token, parsed.id), (token, &b"id"[..]));
+    }
+}
+
+#[test]
 fn the_longer_form_names_a_domain() {
     for (subject, domain) in [
         ("$JS.ACK._.hash.S.C.1.42.7.1700000000000.12", ""),

@@ -8,6 +8,8 @@ use crate::consumer::progress::Fact;
 pub struct Liveness {
     /// The number of acks, terminations and progress reports. If the ack policy needs no acks, deliveries count instead.
     pub acks: u64,
+    /// Acks of any kind for deliveries that another consumer of the same names made.
+    pub ignored_acks: u64,
     /// Messages that reached `max_deliver` without a dead-letter stream, and are not delivered again.
     pub abandoned: u64,
     /// Deliveries that were sent alone, because their messages had timed out.

@@ -6,6 +6,7 @@ mod handover;
 mod harness;
 mod interleavings;
 mod isolation;
+mod issuers;
 mod priorities;
 mod pulls;
 mod pushes;

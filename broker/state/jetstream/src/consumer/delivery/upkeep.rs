@@ -88,6 +88,7 @@ impl Delivery {
         self.series = None;
         self.refused_run = None;
         self.isolation = None;
+        self.issuer.reset();
         self.last_delivered_ns = None;
         self.last_acked_ns = None;
         let (scheduler, mut cx) = self.scheduling(source);

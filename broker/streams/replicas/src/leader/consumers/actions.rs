@@ -26,7 +26,7 @@ impl Consumer {
         let delivery = &self.delivery;
         record_latency(replica, delivery, &actions);
         // The run's ack subjects and rewritten header blocks share one buffer.
-        let ack_bytes = delivery.ack_prefix().as_bytes().len() + ACK_NUMBERS_BYTES;
+        let ack_bytes = delivery.ack_prefix().fixed_length() + ACK_NUMBERS_BYTES;
         let mut text = Vec::with_capacity(actions.len() * ack_bytes);
         let mut lengths = Vec::with_capacity(actions.len());
         for action in actions {

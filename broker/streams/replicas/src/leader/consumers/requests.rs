@@ -4,7 +4,7 @@ use std::vec;
 
 use bytes::Bytes;
 use jetstream::consumer::ack::AckSubject;
-use jetstream::consumer::{AckPolicy, status};
+use jetstream::consumer::{AckOrigin, AckPolicy, status};
 use wire::headers::Builder;
 use wire::lost_pull::LostPull;
 use wire::withdrawn_pulls;
@@ -71,8 +71,13 @@ impl Consumers {
         following: &mut vec::IntoIter<Request>,
         out: &mut Vec<Outgoing>,
     ) {
-        let Some(ack) = AckSubject::parse(&request.subject) else {
+        let scope = self.ack_scope.clone();
+        let Some(ack) = scope.parse(&request.subject) else {
             return;
+        };
+        let is_shared = |subject: &[u8]| {
+            let bus = &replica.env.bus;
+            bus.has_leafnode_interest(&scope.account, subject)
         };
         let id = self.wake_token(ack.consumer);
         let takes_acks = |id: &u32| {
@@ -81,16 +86,23 @@ impl Consumers {
                 .is_some_and(|(_, one)| one.delivery.config().ack_policy != AckPolicy::None)
         };
         let Some(id) = id.filter(takes_acks) else {
-            // Do not reply "no responders" if a leafnode has interest. During a migration, the consumer may belong to a
-            // stream of the same name in another domain.
-            let (bus, subject) = (&replica.env.bus, &request.subject);
-            let is_unknown = |_: &Bytes| !bus.has_leafnode_interest(&replica.account(), subject);
+            // Do not reply "no responders" if the consumer may belong to a stream of the same name at another site. The
+            // error could arrive ahead of that consumer's confirmation.
+            let is_unknown = |_: &Bytes| !scope.is_foreign(&ack) && !is_shared(&request.subject);
             let reply = request.reply.filter(is_unknown);
             return out.extend(reply.map(|reply| nobody_listens(&request.subject, reply)));
         };
         let (now_ns, mut actions) = (replica.now_ns(), Vec::new());
         self.with_source(replica, id, |delivery, source| {
             let mut handle = |ack: AckSubject<'_>, request: &Request| {
+                let is_own = match delivery.origin_of(&ack) {
+                    AckOrigin::Own => true,
+                    AckOrigin::Foreign => false,
+                    AckOrigin::Unknown => !is_shared(&request.subject),
+                };
+                if !is_own {
+                    return delivery.count_ignored_ack();
+                }
                 let reply = request.reply.clone().unwrap_or_default();
                 let (token, body) = (&ack.token, &request.payload);
                 delivery.ack(now_ns, token, body, reply, source, &mut actions);
@@ -98,7 +110,7 @@ impl Consumers {
             handle(ack, &request);
             for _ in 1..ACKS_PER_LOCK_MAX {
                 if let Some(next) = following.as_slice().first()
-                    && let Some(same) = AckSubject::parse(&next.subject)
+                    && let Some(same) = scope.parse(&next.subject)
                     && next.kind == RequestKind::Ack
                     && !is_notice(next)
                     && same.consumer == ack.consumer
@@ -115,7 +127,7 @@ impl Consumers {
 
     /// Handles the notice that a server has refused to pass a delivery on to its receiver.
     fn refused(&mut self, replica: &Replica, notice: &Request, out: &mut Vec<Outgoing>) {
-        let Some(ack) = AckSubject::parse(&notice.subject) else {
+        let Some(ack) = self.ack_scope.parse(&notice.subject) else {
             return;
         };
         let Some(id) = self.wake_token(ack.consumer) else {
@@ -125,6 +137,9 @@ impl Consumers {
         let now_ns = replica.now_ns();
         let mut actions = Vec::new();
         self.with_source(replica, id, |delivery, source| {
+            if delivery.origin_of(&ack) == AckOrigin::Foreign {
+                return;
+            }
             for to in destinations.iter().flatten() {
                 delivery.refused(now_ns, to, &ack.token, source, &mut actions);
             }

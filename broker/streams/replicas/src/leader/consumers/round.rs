@@ -79,6 +79,7 @@ impl Consumers {
         if self.ready.order.is_empty() {
             return Rest::Nothing;
         }
+        self.update_ack_form(replica);
         let mut caused = Vec::new();
         let read = replica.read(|machine| {
             // Check the lease under the stream's lock. A leadership transfer ends the lease early, and this server must

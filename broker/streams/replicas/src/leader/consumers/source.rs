@@ -10,7 +10,7 @@ use budget::Purpose;
 use jetstream::StreamMachine;
 use jetstream::consumer::feed::Feed;
 use jetstream::consumer::source::{Gaps, Reach, StoreSource};
-use jetstream::consumer::{Action, Delivery, Setup};
+use jetstream::consumer::{Action, Delivery, Issuer, Setup};
 use messages::Filters;
 
 use super::{Consumer, Consumers};
@@ -152,9 +152,12 @@ impl Consumers {
                 }
             }
             None => {
+                let stream_id = &self.ack_scope.stream_id;
+                let created_ns = replicated.created_ns;
                 let setup = Setup {
-                    stream: &self.ack_stream,
+                    stream: &self.ack_scope.stream_tokens,
                     consumer: name,
+                    issuer: Issuer::new(stream_id, created_ns, offset_ns, &replicated.state),
                     config,
                     state: replicated.state.clone(),
                     max_message_bytes,
@@ -177,6 +180,9 @@ impl Consumers {
                 }
             }
         };
+        if self.identifies_acks {
+            consumer.delivery.identify_acks();
+        }
         consumer.delivery.set_clock_offset(offset_ns);
         consumer.memory.set(consumer.delivery.extra_bytes());
         self.feed.set_interest(

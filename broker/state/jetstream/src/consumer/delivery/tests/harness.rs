@@ -9,7 +9,7 @@ use messages::{Error, Filters, SeqList, StoredMessage};
 use crate::consumer::ack::{AckSubject, AckToken};
 use crate::consumer::action::{Action, Advisory};
 use crate::consumer::config::{AckPolicy, ConsumerConfig};
-use crate::consumer::delivery::{Delivery, End, Setup, Step};
+use crate::consumer::delivery::{Delivery, End, Issuer, Setup, Step};
 use crate::consumer::feed::News;
 use crate::consumer::source::MessageSource;
 use crate::consumer::state::State;
@@ -311,9 +311,21 @@ fn lead(
     stream: &Stream,
     now_ns: i64,
 ) -> Delivery {
+    let issuer = Issuer::new("", 0, 0, replicated);
+    lead_as(issuer, config, replicated, stream, now_ns)
+}
+
+pub(super) fn lead_as(
+    issuer: Issuer,
+    config: &Arc<ConsumerConfig>,
+    replicated: &State,
+    stream: &Stream,
+    now_ns: i64,
+) -> Delivery {
     let setup = Setup {
         stream: "S",
         consumer: "C",
+        issuer,
         config: config.clone(),
         state: replicated.clone(),
         max_message_bytes: 1024,

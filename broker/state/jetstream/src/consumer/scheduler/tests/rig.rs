@@ -11,8 +11,8 @@ use crate::config::{Retention, Storage, StreamConfig};
 use crate::consumer::feed::{Feed, Subscription};
 use crate::consumer::source::{Gaps, Reach, StoreSource};
 use crate::consumer::{
-    AckPolicy, AckToken, Action, ConsumerConfig, CreateLimits, Delivery, End, LaneMemory, Progress,
-    SchedulingInfo, Setup, Step,
+    AckPolicy, AckToken, Action, ConsumerConfig, CreateLimits, Delivery, End, Issuer, LaneMemory,
+    Progress, SchedulingInfo, Setup, Step,
 };
 use crate::snapshot::{Restoring, message_entry};
 use crate::stream::Consumer;
@@ -148,6 +148,7 @@ impl Rig {
         let setup = Setup {
             stream: "S",
             consumer: NAME,
+            issuer: Issuer::new("", 0, 0, &consumer.state),
             config: Arc::new(consumer.config.clone()),
             state: consumer.state.clone(),
             max_message_bytes: 1024,
