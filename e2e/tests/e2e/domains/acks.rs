@@ -117,7 +117,7 @@ async fn play(seed: u64, ack_policy: &str, restarts: bool) {
     let mut deliveries = Vec::new();
     for (site, domain) in DOMAINS.into_iter().enumerate() {
         for seq in 1..=MESSAGES {
-            let worker = [site, HUB][rng.random_range(0..2)];
+            let worker = if rng.random_bool(0.5) { site } else { HUB };
             let api = match worker {
                 HUB => format!("$JS.{domain}.API"),
                 _ => "$JS.API".to_owned(),
