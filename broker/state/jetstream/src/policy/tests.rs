@@ -149,6 +149,7 @@ fn settings_must_suit_what_the_policy_matches() {
     for (consumers, key, value, is_valid) in [
         ("", keys::DENY_PURGE, "true", true),
         ("", keys::DENY_PURGE, "yes", false),
+        ("", keys::LEASES, "true", true),
         ("", keys::MESSAGE_RATE, "10", true),
         ("", keys::MESSAGE_RATE, "fast", false),
         ("", keys::DEAD_LETTER_STREAM, "DEAD", false),
