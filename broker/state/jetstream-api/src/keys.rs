@@ -1,4 +1,6 @@
 //! The keys in the metadata of streams and consumers that brokers and tools share.
+//!
+//! Every setting is defined here. `e2e/tests/e2e/declarations.rs` fails for one that the tests of declarations lack.
 
 /// The prefix of the keys that only servers write.
 pub const SERVER_PREFIX: &str = "_nats.";
@@ -32,6 +34,8 @@ pub const DENY_PURGE: &str = "weir.dev/deny-purge";
 /// The age at which a stream's messages are archived.
 pub const ARCHIVE_AFTER: &str = "weir.archive.after";
 
+/// When a stream's segments are archived: a duration such as `1h`, or `never`.
+pub const ARCHIVE_AFTER: &str = "weir.archive.after";
 /// If this is `true`, a stream's replicas serve direct gets without contacting the leader.
 pub const STALE_READS: &str = "weir.dev/stale-reads";
 /// If this is `true`, a write inherits the TTL of the value that it replaces, and a touch extends it.

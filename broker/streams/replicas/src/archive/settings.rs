@@ -6,7 +6,7 @@ use jetstream::config::Storage;
 use jetstream::{ApiError, StreamConfig};
 
 /// The metadata key that overrides, for one stream, when segments are archived: a duration such as `1h`, or `never`.
-pub const AFTER_KEY: &str = "weir.archive.after";
+pub const AFTER_KEY: &str = jetstream::keys::ARCHIVE_AFTER;
 const NEVER: &str = "never";
 
 /// Whether a stream reads older messages while a command is applied, which cannot wait for a download.
