@@ -131,6 +131,29 @@ fn default_replicas_grow_with_the_brokers_and_are_not_lowered_unasked() {
 }
 
 #[test]
+#[ignore = "slow: .ci/full test-slow"]
+fn a_consumer_is_paused_and_resumed_by_its_resource() {
+    let dir = tempfile::tempdir().expect("temporary directories can be made");
+    let file = dir.path().join("shop.yaml");
+    let port = free_up_port();
+    for (more, action) in [
+        ("pauseUntil: '2100-01-01T00:00:00Z'", "created"),
+        ("pauseUntil: '2099-01-01T00:00:00Z'", "updated"),
+        ("", "updated"),
+    ] {
+        let documents = [
+            document("Account", "shop", "jetstreamLimits: {fileStore: 1Gi}"),
+            document("Stream", "s", "accountRef: {name: shop}"),
+            document("Consumer", "c", &format!("streamRef: {{name: s}}, {more}")),
+        ];
+        std::fs::write(&file, documents.concat()).expect("room for a file");
+        let (is_synced, said) = once(&mut command(&file, dir.path(), port, "1"), "");
+        let line = format!("{action}    Consumer/default/c");
+        assert!(is_synced && said.contains(&line), "{said}");
+    }
+}
+
+#[test]
 fn what_cannot_be_had_ends_with_the_reasons() {
     let dir = tempfile::tempdir().expect("temporary directories can be made");
     let unreadable = dir.path().join("unreadable.yaml");

@@ -82,7 +82,7 @@ impl Config {
 
     /// The hash of the configuration that was last applied.
     pub(crate) fn applied(&self) -> Option<&str> {
-        self.label(APPLIED)
+        self.label(APPLIED)?.split(' ').next()
     }
 
     /// Adds an entry to the metadata. Does nothing unless `metadata` is already set.
@@ -145,10 +145,13 @@ impl Config {
             _ => Map::new(),
         };
         labels.insert(OWNER.to_owned(), mark.to_string().into());
-        labels.insert(APPLIED.to_owned(), self.hash(fields).into());
-        if let Some(until) = pause::to_record(self, over) {
-            labels.insert(pause::APPLIED_PAUSE.to_owned(), until.to_string().into());
-        }
+        // The pause has no key of its own, because brokers of 0.4.0 refuse a consumer with a Weir key that they do not know.
+        let hash = self.hash(fields);
+        let applied = match pause::to_record(self, over) {
+            Some(until) => format!("{hash} {until}"),
+            None => hash,
+        };
+        labels.insert(APPLIED.to_owned(), applied.into());
         all.insert("metadata".to_owned(), labels.into());
         all.retain(|_, value| !value.is_null());
         all.into_iter().collect()

@@ -14,7 +14,7 @@ pub fn is_weir(key: &str) -> bool {
 
 /// The resource that manages a stream or consumer.
 pub const OWNER: &str = "weir.dev/owner";
-/// The hash of the configuration that the operator applied last.
+/// The hash of the configuration that the operator applied last. If it applied a pause, a space and the deadline follow.
 pub const APPLIED: &str = "weir.dev/applied";
 
 /// The policy of a stream or consumer.

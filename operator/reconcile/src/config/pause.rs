@@ -1,19 +1,19 @@
 //! Distinguishes a pause that a resource specified from one that a person requested on the server. Pure.
 
+use jetstream_api::keys::APPLIED;
 use k8s_openapi::jiff::Timestamp;
 
 use super::{CONSUMER_FIELDS, Config};
 
 pub(super) const FIELD: &str = "pause_until";
-/// The metadata key with the `pauseUntil` that the operator applied last.
-pub(super) const APPLIED_PAUSE: &str = "weir.dev/applied-pause";
 
 fn deadline(config: &Config) -> Option<Timestamp> {
     config.get(FIELD)?.as_str()?.parse().ok()
 }
 
 fn applied_deadline(observed: &Config) -> Option<Timestamp> {
-    observed.label(APPLIED_PAUSE)?.parse().ok()
+    let (_, until) = observed.label(APPLIED)?.split_once(' ')?;
+    until.parse().ok()
 }
 
 /// Whether the operator applied this deadline last. Release 0.4.0 recorded it only in the hash of the configuration.
@@ -34,7 +34,7 @@ pub(crate) fn manual(desired: &Config, observed: &Config) -> Option<Timestamp> {
     is_manual.then_some(until)
 }
 
-/// The value of [`APPLIED_PAUSE`] in an update. It outlasts the update that precedes a resume, in case the resume fails.
+/// The deadline that an update records in [`APPLIED`]. It outlasts the update that precedes a resume, in case the resume fails.
 pub(super) fn to_record(desired: &Config, observed: Option<&Config>) -> Option<Timestamp> {
     deadline(desired).or_else(|| {
         let observed = observed?;

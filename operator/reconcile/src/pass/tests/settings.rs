@@ -131,8 +131,9 @@ fn a_pause_that_an_earlier_release_applied_ends_with_its_field() {
     let world = World::new();
     world.pass(&paused(Some(LATE), ""));
     let mut metadata = world.broker.config("s.c")["metadata"].clone();
-    let labels = metadata.as_object_mut().expect("an object");
-    assert!(labels.remove("weir.dev/applied-pause").is_some());
+    let applied = metadata["weir.dev/applied"].as_str().expect("a string");
+    let (hash, _) = applied.split_once(' ').expect("it has the pause");
+    metadata["weir.dev/applied"] = json!(hash);
     world.broker.meddle("s.c", "metadata", metadata);
     world.pass(&paused(None, ""));
     assert!(world.broker.config("s.c")["pause_until"].is_null());
