@@ -2,6 +2,7 @@
 
 mod applications;
 mod old_address;
+mod policies;
 mod states;
 
 use async_nats::{Client, jetstream};

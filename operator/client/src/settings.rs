@@ -3,8 +3,8 @@
 //! A broker keeps a setting that an update omits, and removes one whose value is empty. nats-server and Weir 0.4.0 remove what is
 //! omitted, and store or refuse an empty value. So an update omits a setting first, and sends the empty value only if it stayed.
 
-use jetstream_api::keys::{POLICY_KEYS, POLICY_RECORD, is_weir};
-use serde_json::Value;
+use jetstream_api::keys::{POLICY_KEYS, POLICY_OVERRIDDEN, POLICY_RECORD, is_weir};
+use serde_json::{Map, Value};
 
 /// The keys of the metadata whose values come from a policy.
 pub fn from_policy(metadata: &Value) -> impl Iterator<Item = &str> {
@@ -17,11 +17,15 @@ fn is_from_policy(metadata: &Value, key: &str) -> bool {
     POLICY_RECORD.contains(&key) || from_policy(metadata).any(|it| it == key)
 }
 
-/// The configuration without what a policy contributes.
+/// The configuration without what a policy contributes, and with the own values that it overrides.
 pub fn without_policy(config: &Value) -> Value {
     let mut own = config.clone();
     if let Some(metadata) = own.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.retain(|key, _| !is_from_policy(&config["metadata"], key));
+        let overridden = config["metadata"][POLICY_OVERRIDDEN]
+            .as_str()
+            .unwrap_or_default();
+        metadata.extend(serde_json::from_str::<Map<String, Value>>(overridden).unwrap_or_default());
     }
     own
 }
@@ -49,6 +53,16 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn an_overridden_value_returns_without_its_policy() {
+        let config = json!({"metadata": {
+            "weir.dev/a": "policy", "weir.dev/b": "policy", "team": "x",
+            POLICY_KEYS: "weir.dev/a,weir.dev/b", POLICY_OVERRIDDEN: r#"{"weir.dev/a":"own"}"#,
+        }});
+        let own = json!({"metadata": {"weir.dev/a": "own", "team": "x"}});
+        assert_eq!(without_policy(&config), own);
+    }
 
     #[test]
     fn only_stored_settings_get_an_empty_value() {

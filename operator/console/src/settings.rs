@@ -1,13 +1,16 @@
 //! Weir's settings of a stream or consumer, and where each comes from.
 
 use client::settings::from_policy;
-use jetstream_api::keys::{APPLIED, OWNER, POLICY, POLICY_ERROR, POLICY_KEYS, is_weir};
+use jetstream_api::keys::{
+    APPLIED, OWNER, POLICY, POLICY_ERROR, POLICY_KEYS, POLICY_OVERRIDDEN, is_weir,
+};
 use serde_json::{Value, json};
 
 /// The effective values. Each names its policy, or none if it is the stream's or consumer's own.
 pub fn effective(config: &Value) -> Vec<Value> {
     let metadata = &config["metadata"];
-    let is_bookkeeping = |key: &str| [OWNER, APPLIED, POLICY, POLICY_KEYS].contains(&key);
+    let is_bookkeeping =
+        |key: &str| [OWNER, APPLIED, POLICY, POLICY_KEYS, POLICY_OVERRIDDEN].contains(&key);
     let all = metadata.as_object().into_iter().flatten();
     let settings = all.filter(|(key, _)| is_weir(key) && !is_bookkeeping(key));
     let rows = settings.map(|(key, value)| {

@@ -23,9 +23,9 @@ pub const POLICY: &str = "weir.dev/policy";
 pub const POLICY_KEYS: &str = "weir.dev/policy-keys";
 /// The keys that differ from what the policy specifies, then `: ` and the reason.
 pub const POLICY_ERROR: &str = "weir.dev/policy-error";
-/// The own values that the policy overrides, as a JSON object. Backups have it, but infos do not show it.
+/// The own values that the policy overrides, as a JSON object.
 pub const POLICY_OVERRIDDEN: &str = "weir.dev/policy-overridden";
-/// Only brokers write these keys. They are ignored in a request.
+/// Only brokers write these keys. In a request, they only tell the own values from a policy's.
 pub const POLICY_RECORD: [&str; 4] = [POLICY, POLICY_KEYS, POLICY_ERROR, POLICY_OVERRIDDEN];
 /// If this is `true` in a policy, the stream or consumer cannot be deleted.
 pub const DENY_DELETE: &str = "weir.dev/deny-delete";

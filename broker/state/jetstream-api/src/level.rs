@@ -40,7 +40,6 @@ pub fn forget_base_level(metadata: &mut BTreeMap<String, String>) {
 pub fn add_server(metadata: &mut BTreeMap<String, String>) {
     metadata.remove(LOCAL_READER);
     metadata.remove(OWNER);
-    metadata.remove(crate::keys::POLICY_OVERRIDDEN);
     metadata.insert(SERVER_LEVEL.to_owned(), API_LEVEL.to_string());
     metadata.insert(SERVER_VERSION.to_owned(), VERSION.to_owned());
 }

@@ -32,6 +32,10 @@ pub fn merge(stored: Option<&Metadata>, requested: Metadata) -> Result<Metadata,
         .cloned()
         .unwrap_or_default();
     let echoed = BTreeSet::from_iter(listed_keys(&echoed));
+    // The own values below them count as requested, so that a copy made from an info has them too.
+    let mut overridden = layers::overridden(&requested);
+    overridden.retain(|key, _| echoed.contains(key.as_str()) && !is_only_for_policies(key));
+    layers.own.extend(overridden);
     for (key, value) in requested {
         if value.is_empty() && keys::is_weir(&key) {
             layers.own.remove(&key);
@@ -45,6 +49,10 @@ pub fn merge(stored: Option<&Metadata>, requested: Metadata) -> Result<Metadata,
         }
     }
     Ok(layers.flatten())
+}
+
+fn is_only_for_policies(key: &str) -> bool {
+    matches!(key, keys::DENY_DELETE | keys::DENY_PURGE) || keys::POLICY_RECORD.contains(&key)
 }
 
 /// Whether a policy has left settings in this metadata.

@@ -19,17 +19,24 @@ pub(super) fn listed_keys(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').filter(|key| keys::is_weir(key))
 }
 
+/// The own values that a policy overrides.
+pub(super) fn overridden(metadata: &Metadata) -> Metadata {
+    let text = metadata.get(keys::POLICY_OVERRIDDEN);
+    text.and_then(|text| serde_json::from_str(text).ok())
+        .unwrap_or_default()
+}
+
 impl Layers {
     pub(super) fn of(metadata: &Metadata) -> Layers {
         let mut own = metadata.clone();
         let policy = own.remove(keys::POLICY);
         let error = own.remove(keys::POLICY_ERROR);
         let listed = own.remove(keys::POLICY_KEYS).unwrap_or_default();
-        let overridden = own.remove(keys::POLICY_OVERRIDDEN).unwrap_or_default();
+        own.remove(keys::POLICY_OVERRIDDEN);
         let from_policy = listed_keys(&listed)
             .filter_map(|key| own.remove_entry(key))
             .collect();
-        own.extend(serde_json::from_str::<Metadata>(&overridden).unwrap_or_default());
+        own.extend(overridden(metadata));
         Layers {
             own,
             policy,

@@ -54,6 +54,8 @@ fn a_policy_wins_until_it_goes_and_changes_the_outcome_of_no_request() {
             assert_eq!(merged[keys::POLICY], "p");
             assert_eq!(follow(&merged, None), merge(Some(&own), requested).ok());
         }
+        assert_eq!(merge(Some(&stored), stored.clone()).as_ref(), Ok(&stored));
+        assert_eq!(merge(None, stored.clone()).as_ref(), Ok(&own));
         let mut echo = stored.clone();
         echo.remove(keys::POLICY_OVERRIDDEN);
         assert_eq!(merge(Some(&stored), echo.clone()).as_ref(), Ok(&stored));
@@ -75,6 +77,10 @@ fn a_request_cannot_make_or_remove_what_belongs_to_a_policy() {
     }
     for key in [keys::DENY_DELETE, keys::DENY_PURGE] {
         assert!(merge(None, with(key, Some("true"))).is_err());
+        let mut forged = with(keys::POLICY_KEYS, Some(key));
+        let overridden = format!(r#"{{"{key}":"true"}}"#);
+        forged.insert(keys::POLICY_OVERRIDDEN.to_owned(), overridden);
+        assert_eq!(merge(None, forged), Ok(Metadata::new()));
     }
 }
 
