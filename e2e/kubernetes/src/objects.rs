@@ -40,6 +40,7 @@ pub const USER: Kind = weir("User", "users");
 pub const STREAM: Kind = weir("Stream", "streams");
 pub const CONSUMER: Kind = weir("Consumer", "consumers");
 pub const KV_BUCKET: Kind = weir("KVBucket", "kvbuckets");
+pub const POLICY: Kind = weir("Policy", "policies");
 pub const BRIDGE: Kind = weir("Bridge", "bridges");
 pub const BACKUP: Kind = weir("Backup", "backups");
 pub const SCHEDULED_BACKUP: Kind = weir("ScheduledBackup", "scheduledbackups");

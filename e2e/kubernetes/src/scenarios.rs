@@ -28,6 +28,7 @@ mod mqtt;
 mod placement;
 mod platform;
 mod plugin;
+mod policies;
 mod pools;
 mod pruned;
 mod quorum_loss;
@@ -309,6 +310,9 @@ const ALL: &[Scenario] = &[
         Box::pin(revocation::brokers_down(world))
     }),
     shown("grants by name", |world| Box::pin(grants::by_name(world))),
+    shown("policies", |world| {
+        Box::pin(policies::outlast_declarations(world))
+    }),
     shown("isolation of imports", |world| {
         Box::pin(isolation::imports(world))
     }),

@@ -3,6 +3,7 @@
 mod frozen;
 mod leaves;
 mod operator_mode;
+mod policies;
 mod regions;
 mod tags;
 
