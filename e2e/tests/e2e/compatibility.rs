@@ -5,6 +5,7 @@ mod features;
 mod floor;
 mod imports;
 mod newer_formats;
+mod settings;
 mod stores;
 
 use std::collections::BTreeSet;
