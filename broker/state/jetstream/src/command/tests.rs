@@ -184,6 +184,17 @@ fn a_count_beyond_the_input_is_damage() {
     );
 }
 
+#[test]
+fn a_command_of_a_later_release_is_newer_and_not_damaged() {
+    let mut writer = crate::codec::Writer::default();
+    writer.u8(u8::MAX);
+    writer.i64(0);
+    writer.bool(false);
+    let error = Command::decode(writer.finish()).unwrap_err();
+    assert_eq!(error.what, "command kind");
+    assert_eq!(error.cause, crate::codec::Cause::Newer);
+}
+
 proptest! {
     #[test]
     fn arbitrary_bytes_never_panic(kind in 0u8..14, body in prop::collection::vec(any::<u8>(), 0..200)) {
