@@ -17,6 +17,7 @@ mod convert;
 mod copying;
 mod damage;
 mod dead_letters;
+mod declarations;
 mod doctor;
 mod domains;
 mod erasure;
