@@ -264,7 +264,7 @@ fn check_leases(config: &StreamConfig, context: &Context) -> Result<(), ApiError
         "per-message TTLs (allow_msg_ttl)"
     } else if !config.deny_delete {
         // Erasing a value would leave its copy in the record of a touch.
-        "deny_delete, which every bucket has"
+        "deny_delete; set it on the bucket's stream"
     } else {
         return Ok(());
     };
