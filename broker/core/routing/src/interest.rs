@@ -156,7 +156,7 @@ impl Account {
         if link.must_announce(change.queue.is_some(), change.weight, now)
             && self.mesh.may_announce(link, change.subject)
         {
-            link.announce(self.name(), change.subject, change.queue, label, now);
+            link.announce(self, change.subject, change.queue, label, now);
         }
     }
 
@@ -176,7 +176,7 @@ impl Account {
             };
             counts.for_link(link, subject, |label, weight| {
                 link.announce(
-                    self.name(),
+                    self,
                     subject,
                     queue,
                     label,
@@ -197,7 +197,7 @@ impl Account {
         index.count_all();
         index.leaves.push(link.clone());
         index.unisolated_leaves += usize::from(!link.is_isolated());
-        let own = |subject: &[u8]| link.announce(self.name(), subject, None, Label::Plain, 1);
+        let own = |subject: &[u8]| link.announce(self, subject, None, Label::Plain, 1);
         own(self.loop_marker().as_bytes());
         if self.mesh.has_gateways() {
             own(&[reserved::GATEWAY_REPLY, b">"].concat());

@@ -4,19 +4,21 @@
 //! A drained queue owns no memory: its chunks go back to a small pool of the thread that wrote
 //! them, where the next message finds them warm.
 
+mod accounts;
 mod chunk;
-pub(crate) mod overload;
 mod payload;
+mod turns;
 
-use std::{cell::RefCell, collections::VecDeque, sync::Arc, time::Instant};
+use std::{cell::RefCell, sync::Arc, time::Instant};
 
 use budget::{Holding, Purpose, Registration, STALL, Share};
 
 pub use self::chunk::Chunk;
-use self::chunk::Insert;
-use self::overload::Overload;
+use self::chunk::{Chunks, Insert};
 use self::payload::Payload;
 pub(crate) use self::payload::SharedBody;
+pub(crate) use self::turns::QueueKey;
+use self::turns::Turns;
 use crate::traffic::{Tally, Traffic};
 
 /// A chunk is closed when it has this many bytes; the next message starts another. It is somewhat larger than one
@@ -79,11 +81,10 @@ pub enum Writer {
 }
 
 pub struct Outbound {
-    /// Closed chunks, oldest first.
-    full: VecDeque<Chunk>,
-    /// The chunk messages are appended to.
-    tail: Vec<u8>,
-    tail_inserts: Vec<Insert>,
+    /// The queue that is appended to. On a link it may be that of the [selected](Outbound::select) account.
+    chunks: Chunks,
+    /// Present from when a link has a backlog until it has drained.
+    turns: Option<Box<Turns>>,
     /// Unwritten bytes in all chunks, including one that a writer holds.
     pending: usize,
     /// Bytes that the socket has taken so far.
@@ -101,8 +102,6 @@ pub struct Outbound {
     largest_bytes: usize,
     /// The rules for backlogs are applied again when `pending` reaches this, and after any allocation.
     pub(crate) next_check: usize,
-    /// Present from when a route or gateway is congested until it has drained.
-    pub(crate) overload: Option<Box<Overload>>,
     /// The connection was closed for its account's memory rather than for `max_pending`.
     pub lacked_memory: bool,
     /// The memory in the buffers of the connection's transport and protocol.
@@ -137,13 +136,11 @@ impl Outbound {
             buffered: 0,
             registration: None,
             consumer_deliveries: 0,
-            full: VecDeque::new(),
-            tail: Vec::new(),
-            tail_inserts: Vec::new(),
+            chunks: Chunks::default(),
+            turns: None,
             pending: 0,
             sent: 0,
             writer: Writer::Idle,
-            overload: None,
             blocked_since: None,
             chunk_since: None,
             messages: 0,
@@ -187,33 +184,33 @@ impl Outbound {
         self.pending
     }
 
-    /// Bytes that the socket has accepted.
-    pub(crate) fn sent(&self) -> u64 {
-        self.sent
-    }
-
     /// Bytes queued since the connection began, sent or not.
     pub fn offset(&self) -> u64 {
         self.sent + self.pending as u64
     }
 
     /// Bytes queued since the connection began, up to the position where [`Outbound::prepend`] inserts.
-    pub fn front_offset(&self) -> u64 {
-        let begun = self.full.front().filter(|chunk| !chunk.is_untouched());
-        self.sent + begun.map_or(0, |chunk| chunk.rest().len() + chunk.after_rest().len()) as u64
+    pub fn front_offset(&mut self) -> u64 {
+        self.deselect();
+        let begun = self
+            .chunks
+            .full
+            .front()
+            .filter(|chunk| !chunk.is_untouched());
+        self.sent + begun.map_or(0, Chunk::unwritten) as u64
     }
 
     /// Lets `encode` append about `size` bytes to the queue.
     #[inline]
     pub fn append(&mut self, size: usize, encode: impl FnOnce(&mut Vec<u8>)) {
-        if self.tail.len() + size >= self.tail.capacity().min(CHUNK_BYTES) {
+        if self.chunks.tail.len() + size >= self.chunks.tail.capacity().min(CHUNK_BYTES) {
             self.make_room(size);
         }
-        let (before, capacity) = (self.tail.len(), self.tail.capacity());
-        encode(&mut self.tail);
-        self.pending += self.tail.len() - before;
-        if self.tail.capacity() != capacity {
-            self.grow(self.tail.capacity() - capacity, 0);
+        let (before, capacity) = (self.chunks.tail.len(), self.chunks.tail.capacity());
+        encode(&mut self.chunks.tail);
+        self.pending += self.chunks.tail.len() - before;
+        if self.chunks.tail.capacity() != capacity {
+            self.grow(self.chunks.tail.capacity() - capacity, 0);
         }
     }
 
@@ -259,9 +256,9 @@ impl Outbound {
     fn append_shared(&mut self, payload: Payload) {
         self.pending += payload.bytes().len();
         if payload.bytes().len() < payload::SMALL_BYTES {
-            let (at, before) = (self.tail.len(), self.tail_inserts.capacity());
-            self.tail_inserts.push(Insert { at, payload });
-            if let grown @ 1.. = self.tail_inserts.capacity() - before {
+            let (at, before) = (self.chunks.tail.len(), self.chunks.tail_inserts.capacity());
+            self.chunks.tail_inserts.push(Insert { at, payload });
+            if let grown @ 1.. = self.chunks.tail_inserts.capacity() - before {
                 self.grow(grown * size_of::<Insert>(), 0);
             }
             return;
@@ -269,10 +266,11 @@ impl Outbound {
         self.next_check = 0;
         // Copy the line out of an oversized pooled buffer, which would otherwise stay nearly empty for as long as the
         // backlog lasts.
-        let line = (self.tail.capacity() > 4 * self.tail.len()).then(|| self.tail.clone());
+        let line = (self.chunks.tail.capacity() > 4 * self.chunks.tail.len())
+            .then(|| self.chunks.tail.clone());
         if let Some(line) = line {
             self.grow(line.capacity(), 0);
-            let unused = std::mem::replace(&mut self.tail, line);
+            let unused = std::mem::replace(&mut self.chunks.tail, line);
             self.free(Chunk::new(unused));
         }
         let mut chunk = self.replace_tail(Vec::new());
@@ -282,39 +280,46 @@ impl Outbound {
 
     fn push_closed(&mut self, mut chunk: Chunk) {
         chunk.closed_at = Some(Instant::now());
-        self.full.push_back(chunk);
+        self.chunks.full.push_back(chunk);
     }
 
     fn replace_tail(&mut self, next: Vec<u8>) -> Chunk {
-        let mut chunk = Chunk::new(std::mem::replace(&mut self.tail, next));
-        chunk.inserts = std::mem::take(&mut self.tail_inserts);
+        let mut chunk = Chunk::new(std::mem::replace(&mut self.chunks.tail, next));
+        chunk.inserts = std::mem::take(&mut self.chunks.tail_inserts);
         chunk
     }
 
     /// Lets `encode` insert whole operations ahead of every chunk that is not partly written.
     pub fn prepend(&mut self, encode: impl FnOnce(&mut Vec<u8>)) {
+        self.deselect();
         let mut bytes = Vec::new();
         encode(&mut bytes);
         self.pending += bytes.len();
         self.grow(bytes.capacity(), 0);
-        let is_begun = self.full.front().is_some_and(|it| !it.is_untouched());
-        self.full.insert(usize::from(is_begun), Chunk::new(bytes));
+        let is_begun = self
+            .chunks
+            .full
+            .front()
+            .is_some_and(|it| !it.is_untouched());
+        self.chunks
+            .full
+            .insert(usize::from(is_begun), Chunk::new(bytes));
     }
 
     #[cold]
     fn make_room(&mut self, size: usize) {
         self.largest_bytes = self.largest_bytes.max(size);
-        let mut charged = self.tail.capacity();
+        let mut charged = self.chunks.tail.capacity();
         let next = if charged == 0 {
             Some(take_chunk(size))
-        } else if self.tail.is_empty() {
+        } else if self.chunks.tail.is_empty() {
             None
         } else if self.share().is_backlogged() {
             // Grow in small steps. The queues of one subject's subscribers fill together, so doubling them all for one
             // message would cause an eviction.
             let small = (self.capacity / 16).clamp(FIRST_CHUNK_BYTES, CHUNK_BYTES);
             Some(Vec::with_capacity(size.max(small)))
-        } else if self.tail.len() + size > CHUNK_BYTES {
+        } else if self.chunks.tail.len() + size > CHUNK_BYTES {
             // There is a backlog, so the next chunk will be filled too: it starts at its full size,
             // where growing it would copy what is in it again and again.
             Some(take_chunk(size.max(CHUNK_BYTES)))
@@ -328,16 +333,18 @@ impl Outbound {
             }
             charged = 0;
         }
-        let needed = self.tail.len() + size;
-        if needed > self.tail.capacity() {
+        let needed = self.chunks.tail.len() + size;
+        if needed > self.chunks.tail.capacity() {
             // All large chunks have one size, so that the allocator reuses their memory.
             let capacity = match needed.next_power_of_two() {
                 small if small <= CHUNK_BYTES / 2 => small,
                 _ => needed.max(CHUNK_BYTES),
             };
-            self.tail.reserve_exact(capacity - self.tail.len());
+            self.chunks
+                .tail
+                .reserve_exact(capacity - self.chunks.tail.len());
         }
-        self.grow(self.tail.capacity() - charged, size);
+        self.grow(self.chunks.tail.capacity() - charged, size);
     }
 
     /// Records an allocation for `incoming` more bytes.
@@ -363,7 +370,7 @@ impl Outbound {
             let bytes_max = CONGESTED_BYTES.max(self.largest_bytes);
             self.deliveries.set(bytes.min(bytes_max) as u64);
         }
-        let chunks = self.full.len() * size_of::<Chunk>();
+        let chunks = self.chunks.full.len() * size_of::<Chunk>();
         self.memory
             .set((self.capacity + chunks + self.buffered) as u64);
     }
@@ -377,21 +384,28 @@ impl Outbound {
         recycle(chunk.bytes);
     }
 
-    /// Hands the oldest waiting bytes to a writer, and records that writer. An empty queue has none.
+    /// Hands the next waiting bytes to a writer, and records that writer. An empty queue has none.
     pub fn take_for(&mut self, writer: Writer) -> Option<Chunk> {
         self.report_traffic();
-        let chunk = match self.full.pop_front() {
-            Some(chunk) => chunk,
-            None if !self.tail.is_empty() => self.replace_tail(Vec::new()),
-            None => {
-                (self.writer, self.blocked_since, self.chunk_since) = (Writer::Idle, None, None);
-                self.full.shrink_to_fit();
-                self.overload = None;
-                self.largest_bytes = 0;
-                return None;
-            }
+        self.deselect();
+        let Some(chunk) = self.take_front().or_else(|| self.take_turn()) else {
+            (self.writer, self.blocked_since, self.chunk_since) = (Writer::Idle, None, None);
+            self.chunks.full.shrink_to_fit();
+            self.turns = None;
+            self.largest_bytes = 0;
+            return None;
         };
         self.writer = writer;
+        Some(chunk)
+    }
+
+    #[inline]
+    fn take_front(&mut self) -> Option<Chunk> {
+        let chunk = match self.chunks.full.pop_front() {
+            Some(chunk) => chunk,
+            None if !self.chunks.tail.is_empty() => self.replace_tail(Vec::new()),
+            None => return None,
+        };
         Some(match chunk.inserts.is_empty() {
             true => chunk,
             false => self.take_expanded(chunk),
@@ -404,7 +418,7 @@ impl Outbound {
         self.grow(expanded.capacity(), 0);
         match chunk.bytes.is_empty() {
             true => self.free(chunk),
-            false => self.full.push_front(chunk),
+            false => self.chunks.full.push_front(chunk),
         }
         Chunk::new(expanded)
     }
@@ -412,6 +426,7 @@ impl Outbound {
     /// Accounts for the bytes that a writer wrote of its chunk, and records the next writer. The rest, if any, goes back
     /// to the front.
     pub fn put_back(&mut self, chunk: Chunk, written: usize, writer: Writer) {
+        self.deselect();
         self.pending = self.pending.saturating_sub(written);
         self.sent += written as u64;
         self.next_check = self.next_check.saturating_sub(written);
@@ -420,7 +435,7 @@ impl Outbound {
             self.chunk_since = None;
             self.free(chunk);
         } else {
-            self.full.push_front(chunk);
+            self.chunks.full.push_front(chunk);
         }
         self.writer = writer;
         if writer == Writer::Blocked {
@@ -452,17 +467,18 @@ impl Outbound {
     /// receiver of a burst among many that have stopped reading.
     pub(crate) fn lag(&self) -> Option<u64> {
         let bytes = self.pending + self.buffered;
-        let closed = self.full.iter().find_map(|chunk| chunk.closed_at);
-        let since = closed.into_iter().chain(self.chunk_since).min();
+        let others = self.turns.iter().flat_map(|turns| turns.chunks());
+        let queues = others.chain([&self.chunks]);
+        let closed = queues.filter_map(|it| it.full.iter().find_map(|chunk| chunk.closed_at));
+        let since = closed.chain(self.chunk_since).min();
         let age_ms = since.map_or(0, |since| since.elapsed().as_millis() as u64);
         (bytes > NEGLIGIBLE_BYTES).then(|| (bytes as u64).saturating_mul(age_ms + 1))
     }
 
     /// Drops all queued bytes.
     pub fn clear(&mut self) {
-        self.full = VecDeque::new();
-        self.tail = Vec::new();
-        self.tail_inserts = Vec::new();
+        self.chunks = Chunks::default();
+        self.turns = None;
         self.pending = 0;
         self.capacity = 0;
         self.buffered = 0;
@@ -498,7 +514,12 @@ mod tests {
                 expected.extend_from_slice(&message);
             }
             assert_eq!(out.pending(), expected.len());
-            assert!(out.full.iter().all(|it| it.bytes.capacity() == CHUNK_BYTES));
+            assert!(
+                out.chunks
+                    .full
+                    .iter()
+                    .all(|it| it.bytes.capacity() == CHUNK_BYTES)
+            );
             assert!(drain(&mut out, step) == expected, "step {step}");
             assert_eq!((out.pending(), out.writer), (0, Writer::Idle));
         }
@@ -521,7 +542,10 @@ mod tests {
         let mut out = Outbound::new(&budget::Pool::unlimited().share(""));
         out.append(5, |buf| buf.extend_from_slice(b"hello"));
         assert_eq!(drain(&mut out, usize::MAX), b"hello");
-        assert_eq!((out.tail.capacity(), out.full.capacity()), (0, 0));
+        assert_eq!(
+            (out.chunks.tail.capacity(), out.chunks.full.capacity()),
+            (0, 0)
+        );
         assert_eq!(out.share().pool().used(), 0);
     }
 
@@ -692,7 +716,7 @@ mod tests {
             }
             out
         });
-        old.full[0].closed_at = Some(Instant::now() - std::time::Duration::from_secs(600));
+        old.chunks.full[0].closed_at = Some(Instant::now() - std::time::Duration::from_secs(600));
         assert!(idle.lag().is_none() && burst.lag().is_some() && burst.lag() < old.lag());
     }
 

@@ -8,7 +8,7 @@ use wire::{Field, oversized::Oversized};
 
 use super::{LINE_OVERHEAD_BYTES, MaybeTrace, line_size, receivers};
 use crate::{
-    backlog::{admit_to_link, link_ticket, settle},
+    backlog::{self, settle},
     backpressure,
     batch::{
         self,
@@ -183,11 +183,14 @@ fn send_on<F: MaybeTrace>(
         + queues.iter().map(|queue| queue.len() + 1).sum::<usize>();
     let mut out = connection.out.lock();
     let bytes = size + message.body.len();
-    if out.pending() > CONGESTED_BYTES && !admit_to_link(&mut out, connection, message, bytes) {
-        let ticket = link_ticket(&out, connection);
+    if out.pending() > CONGESTED_BYTES
+        && !backlog::link::admit(&mut out, connection, message, bytes)
+    {
+        let ticket = backlog::link::ticket(&out, connection, message);
         drop(out);
         return refuse_overload(message, hop, ticket);
     }
+    out.select(message.account.queue_key(), bytes);
     encode(&mut out, size, link, message, prefix, queues);
     out.consumer_deliveries += u64::from(
         message
@@ -198,7 +201,7 @@ fn send_on<F: MaybeTrace>(
     out.messages += 1;
     out.bytes += message.body.len() as u64;
     let must_flush = settle(&mut out, connection);
-    let ticket = link_ticket(&out, connection);
+    let ticket = backlog::link::ticket(&out, connection, message);
     drop(out);
     // Exporters and services wait too, because an overflow would lose the messages of every account.
     if let Some(ticket) = ticket {

@@ -11,6 +11,7 @@ use crate::{
     backpressure::Notice,
     link_codec::warn_unroutable,
     model::{
+        account::Account,
         connection::Connection,
         counts::Label,
         delivery::OriginKind,
@@ -27,7 +28,7 @@ impl Link {
     /// Announces the new weight of the interest in a subject and queue; 0 withdraws it.
     pub(crate) fn announce(
         &self,
-        account: &str,
+        owner: &Account,
         subject: &[u8],
         queue: Option<&[u8]>,
         label: Label<'_>,
@@ -36,6 +37,7 @@ impl Link {
         if !self.filter.allows_announcing(subject) {
             return;
         }
+        let account = owner.name();
         let (site, queue) = match label {
             Label::Plain => (None, queue),
             Label::Site(site) => (Some(site.as_bytes()), queue),
@@ -47,7 +49,8 @@ impl Link {
         let Some(interest) = interest.filter(|_| size <= FIELDS_BYTES_MAX) else {
             return warn_unroutable(account, "subscription");
         };
-        self.connection.send(size + LINE_OVERHEAD_BYTES, |out| {
+        let line_size = size + LINE_OVERHEAD_BYTES;
+        self.connection.send_for(owner, line_size, |out| {
             if let Dialect::Gateway {
                 local_name,
                 switched,

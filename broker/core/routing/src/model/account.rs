@@ -27,6 +27,7 @@ use crate::{
     lookups::{Caches, Lookups},
     mappings::{Mapping, Mappings},
     memory::{CONNECTION_BYTES, subscription_bytes},
+    outbound::QueueKey,
     policy::LinkKind,
     rate_limits::RateLimits,
     remote_counts::RemoteCounts,
@@ -198,6 +199,12 @@ impl Account {
 
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Selects its queue on a link.
+    #[inline]
+    pub(crate) fn queue_key(&self) -> QueueKey {
+        QueueKey(std::ptr::from_ref(self).addr())
     }
 
     /// The account's display name: the name in its claims, or else its name.

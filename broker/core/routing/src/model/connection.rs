@@ -68,6 +68,8 @@ pub mod traits {
     pub const NOTICES: u16 = 256;
     /// Its permissions decide which consumers may deliver to its inboxes.
     pub const RESTRICTED_RECEIVER: u16 = 512;
+    /// A leafnode link to a hub that this server chose to dial.
+    pub const UPLINK: u16 = 1024;
 }
 
 /// Whether a connection accepts messages.

@@ -1,6 +1,6 @@
 //! One part of an outbound queue.
 
-use std::time::Instant;
+use std::{collections::VecDeque, time::Instant};
 
 use super::payload::Payload;
 
@@ -11,6 +11,16 @@ const EXPANDED_BYTES: usize = 16 * 1024;
 pub(super) struct Insert {
     pub at: usize,
     pub payload: Payload,
+}
+
+/// The chunks of one queue.
+#[derive(Default)]
+pub(super) struct Chunks {
+    /// Closed chunks, oldest first.
+    pub full: VecDeque<Chunk>,
+    /// The chunk messages are appended to.
+    pub tail: Vec<u8>,
+    pub tail_inserts: Vec<Insert>,
 }
 
 /// Whole operations that are written together.
@@ -79,6 +89,10 @@ impl Chunk {
             true => self.payload(),
             false => &[],
         }
+    }
+
+    pub(super) fn unwritten(&self) -> usize {
+        self.rest().len() + self.after_rest().len()
     }
 
     /// Whether nothing of it is written yet, so that it begins with an operation.

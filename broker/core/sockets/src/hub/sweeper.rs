@@ -341,10 +341,7 @@ fn probe(connection: &Arc<Connection>, liveness: &Mutex<Liveness>, mut timeouts:
     if now < due {
         return;
     }
-    let offset = match crosses_wan(connection) {
-        true => connection.out.lock().front_offset(),
-        false => connection.out.lock().offset(),
-    };
+    let offset = connection.out.lock().front_offset();
     liveness.lock().send_ping(now, offset);
     connection.set_trait(traits::PINGED, true);
     ping(connection);
@@ -408,7 +405,7 @@ fn ping(connection: &Arc<Connection>) {
     connection.pings_out.fetch_add(1, Ordering::Relaxed);
     let now_us = connection.age_us();
     connection.last_ping_us.store(now_us, Ordering::Relaxed);
-    match crosses_wan(connection) {
+    match connection.liveness.is_some() {
         true => connection.send_first(encode::ping),
         false => connection.send(0, encode::ping),
     }

@@ -289,12 +289,13 @@ impl LeafSession {
         );
         let returns_markers =
             peer.kind == LinkKind::Hub && own_site > (peer.server.cluster.clone(), &peer.server.id);
+        let is_uplink = response.is_none() && peer.kind == LinkKind::Hub;
         let link = Arc::new(Link {
             connection: connection.clone(),
             kind: peer.kind,
             dialect: Dialect::Leaf {
                 site: Site::new(site.as_bytes()),
-                is_trusted: response.is_none() && peer.kind == LinkKind::Hub,
+                is_trusted: is_uplink,
                 is_isolated,
                 returns_markers,
                 ingress_group: ingress_group.map(Into::into),
@@ -334,6 +335,7 @@ impl LeafSession {
         let is_hub = response.is_some() && peer.kind == LinkKind::Spoke;
         let knows_pauses = peer.server.weir_link >= crate::link::VERSION_WITH_PAUSES;
         connection.set_trait(routing::connection::traits::NOTICES, is_hub && knows_pauses);
+        connection.set_trait(routing::connection::traits::UPLINK, is_uplink);
         let established = Established {
             link: link.clone(),
             remote: peer.server,

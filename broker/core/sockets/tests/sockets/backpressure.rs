@@ -392,19 +392,86 @@ async fn stalled_subscribers_are_closed_before_an_overloaded_link() {
 }
 
 #[tokio::test]
-async fn many_small_senders_still_have_a_limit() {
+async fn many_small_floods_close_a_link_only_if_nothing_may_be_dropped() {
     let (near, far) = linked_pair(false, None).await;
     let accounts = Vec::from_iter((0..40).map(|number| format!("T{number}")));
     for account in &accounts {
         count_on(&far, &near, account, None).await;
     }
-    for account in accounts.iter().cycle().take(1100) {
+    let senders = || accounts.iter().cycle().take(1100);
+    for account in senders() {
         send_from_broker(&near, account, 1, 1000 * KIB);
+    }
+    let last = far.hear_in("T0", "last", None);
+    let router = &near.hub.router;
+    eventually("the route still works", || {
+        router.has_interest(&router.account("T0"), "last")
+    })
+    .await;
+    near.say_in("T0", "last");
+    last.until("last").await;
+    assert_eq!(near.hub.totals().slow_consumers.routes, 0);
+
+    let message = Publish {
+        subject: b"full.a",
+        payload: &vec![0; 1000 * KIB],
+        ..Publish::default()
+    };
+    for account in senders() {
+        router.publish(&router.account(account), &message);
     }
     eventually("the route is closed", || {
         near.hub.totals().slow_consumers.routes == 1
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_flood_holds_up_neither_the_consumers_nor_the_messages_of_another_account() {
+    const COUNT: usize = 2000;
+    for is_gateway in [false, true] {
+        let (near, far) = linked_pair(is_gateway, None).await;
+        let flood = count_on(&far, &near, "A", Some("workers")).await;
+        count_on(&far, &near, "B", Some("workers")).await;
+        let (sender, mut overtaken) = tokio::sync::mpsc::unbounded_channel();
+        let counter = flood.clone();
+        let handler = move |_: &Delivery<'_>| sender.send(counter.0.load(Relaxed)).unwrap();
+        let router = &near.hub.router;
+        (far.hub.router).subscribe("B", "alarm", None, Arc::new(handler));
+        eventually("the alarm is known", || {
+            router.has_interest(&router.account("B"), "alarm")
+        })
+        .await;
+
+        send_from_broker(&near, "A", COUNT, 32 * KIB);
+        let is_congested = |account| router.account(account).backlog(b"full.a").is_congested;
+        assert!(is_congested("A") && !is_congested("B"));
+        near.say_in("B", "alarm");
+        assert!(overtaken.recv().await.unwrap() < COUNT / 4);
+        eventually("the flood has arrived", || flood.0.load(Relaxed) == COUNT).await;
+    }
+}
+
+#[tokio::test]
+async fn interest_keeps_its_place_among_the_messages_of_a_flooding_account() {
+    let (near, far) = linked_pair(false, None).await;
+    count_on(&far, &near, "A", None).await;
+    let (sender, mut had_interest) = tokio::sync::mpsc::unbounded_channel();
+    let account = far.hub.router.account("A");
+    let handler = move |_: &Delivery<'_>| sender.send(account.has_interest(b"inbox")).unwrap();
+    (far.hub.router).subscribe("A", "request", None, Arc::new(handler));
+    let router = &near.hub.router;
+    eventually("the service is known", || {
+        router.has_interest(&router.account("A"), "request")
+    })
+    .await;
+
+    send_from_broker(&near, "A", 500, 32 * KIB);
+    near.say_in("A", "request");
+    near.hear_in("A", "inbox", None);
+    near.say_in("A", "request");
+    assert_eq!(had_interest.recv().await, Some(false));
+    assert_eq!(had_interest.recv().await, Some(true));
 }
 
 #[tokio::test]
