@@ -181,6 +181,7 @@ pub(crate) struct Driver<P> {
 impl<P: Protocol> Driver<P> {
     pub fn new(endpoint: Endpoint, protocol: P, shared: &Shared) -> Driver<P> {
         Driver {
+            socket_limit: SocketLimit::new(endpoint.connection.kind),
             connection: endpoint.connection,
             protocol,
             socket: endpoint.socket,
@@ -196,7 +197,6 @@ impl<P: Protocol> Driver<P> {
             charges: Charges::new(&shared.anonymous_share),
             claim_changes: shared.claim_changes.clone(),
             unsent_limit: shared.unsent_limit.clone(),
-            socket_limit: SocketLimit::new(),
             panics: shared.panics.clone(),
             open: shared.open.register(),
         }
@@ -285,7 +285,7 @@ impl<P: Protocol> Driver<P> {
         }
         if let Some(transport) = &mut self.transport {
             let _ = poll_fn(|cx| {
-                let written = write_through(&self.connection, transport, cx);
+                let written = write_through(&self.connection, transport, None, cx);
                 transport.queue_close(reason);
                 let _ = pin!(&mut *transport).poll_flush(cx);
                 Poll::Ready(written)
@@ -413,15 +413,17 @@ impl<P: Protocol> Driver<P> {
         self.limit_unsent();
     }
 
-    fn sent_bytes(&self) -> u64 {
+    /// The bytes that the socket has taken, after any compression.
+    fn sent_bytes(&mut self) -> u64 {
+        if let Some(tcp) = self.transport_socket() {
+            return tcp.written_bytes();
+        }
         let out = self.connection.out.lock();
         out.offset() - out.pending() as u64
     }
 
-    /// Routes and gateways are few, and keep the system's setting.
     fn limit_unsent(&mut self) {
         let bytes = self.socket_limit.bytes();
-        let bytes = bytes.filter(|_| !self.connection.is_shared());
         if let Some(tcp) = &self.socket {
             tcp.limit_unsent(bytes);
         } else if let Some(tcp) = self.transport_socket() {
@@ -442,7 +444,7 @@ impl<P: Protocol> Driver<P> {
     }
 
     fn write(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
-        if self.unsent_limit.bytes().is_some() && self.connection.is_blocked() {
+        if self.socket_limit.follows_rate(&self.unsent_limit) && self.connection.is_blocked() {
             let age_ms = self.connection.age_ms();
             let sent_bytes = self.sent_bytes();
             if (self.socket_limit).update(&self.unsent_limit, age_ms, sent_bytes) {
@@ -450,7 +452,7 @@ impl<P: Protocol> Driver<P> {
             }
         }
         if let Some(transport) = &mut self.transport {
-            return write_through(&self.connection, transport, cx);
+            return write_through(&self.connection, transport, self.socket_limit.bytes(), cx);
         }
         while self.connection.is_blocked() {
             let ready = self

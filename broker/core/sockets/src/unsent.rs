@@ -1,10 +1,14 @@
-//! Limits the unsent bytes that the kernel holds for each client and leafnode.
+//! Limits the unsent bytes that the kernel holds for each connection.
 //!
 //! Linux lets a send buffer grow to megabytes, and cgroup v2 counts that towards the memory limit. Bytes that the socket
 //! does not take stay in the connection's backlog, where they are charged, shared and can be evicted. The limit does not
 //! apply to bytes in flight, so it leaves the TCP window alone.
+//!
+//! On a link, neither another account nor a ping can overtake what the kernel holds. So its limit also follows its rate.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use routing::delivery::OriginKind;
 
 /// All sockets together hold about the pool's size divided by this.
 const POOL_PER_UNSENT: u64 = 8;
@@ -22,6 +26,11 @@ const FAST_BYTES: u64 = 1 << 20;
 /// The shortest time over which that rate is measured.
 const RATE_INTERVAL_MS: u64 = 100;
 
+/// The socket of a link holds what it sends in this time, which is enough to keep it busy between two writes.
+const LINK_UNSENT_MS: u64 = 32;
+/// The least for a link, and its limit until its rate is known.
+const LINK_BYTES_MIN: u64 = 128 << 10;
+
 /// The limit of one socket.
 ///
 /// A socket takes no write while it holds more than its limit. So the limit of a full one falls only by half of what it
@@ -30,22 +39,29 @@ pub(crate) struct SocketLimit {
     bytes: u64,
     since_ms: u64,
     sent_bytes: u64,
-    is_fast: bool,
+    bytes_per_ms: u64,
+    kind: OriginKind,
 }
 
 impl SocketLimit {
-    pub fn new() -> SocketLimit {
+    pub fn new(kind: OriginKind) -> SocketLimit {
         SocketLimit {
             bytes: BYTES_MAX,
             since_ms: 0,
             sent_bytes: 0,
-            is_fast: false,
+            bytes_per_ms: 0,
+            kind,
         }
     }
 
     /// `None` if the system's settings apply.
     pub fn bytes(&self) -> Option<u32> {
         (self.bytes < BYTES_MAX).then_some(self.bytes as u32)
+    }
+
+    /// Whether the limit depends on the rate, so that [`SocketLimit::update`] must be called.
+    pub fn follows_rate(&self, common: &UnsentLimit) -> bool {
+        self.kind != OriginKind::Client || common.bytes().is_some()
     }
 
     /// Follows a change of the common limit. The bytes sent so far may still be in the socket, so they are no progress.
@@ -62,7 +78,7 @@ impl SocketLimit {
             return false;
         }
         let progress_bytes = sent_bytes.saturating_sub(self.sent_bytes);
-        self.is_fast = progress_bytes / elapsed_ms >= FAST_BYTES_PER_MS;
+        self.bytes_per_ms = progress_bytes / elapsed_ms;
         self.since_ms = age_ms;
         self.sent_bytes = sent_bytes;
         let lowest = self.bytes.saturating_sub(progress_bytes / 2);
@@ -72,9 +88,16 @@ impl SocketLimit {
 
     fn target(&self, common: &UnsentLimit) -> u64 {
         let common_bytes = common.bytes.load(Relaxed);
-        match self.is_fast {
+        let for_memory = match self.bytes_per_ms >= FAST_BYTES_PER_MS {
             true => common_bytes.max(FAST_BYTES),
             false => common_bytes,
+        };
+        let for_delay = (self.bytes_per_ms * LINK_UNSENT_MS).clamp(LINK_BYTES_MIN, BYTES_MAX);
+        match self.kind {
+            // These are too few for their memory to matter.
+            OriginKind::Route | OriginKind::Gateway => for_delay,
+            OriginKind::Leaf => for_delay.min(for_memory),
+            _ => for_memory,
         }
     }
 }
@@ -120,7 +143,7 @@ mod tests {
     #[test]
     fn a_connection_has_a_higher_limit_only_while_it_is_fast() {
         let common = UnsentLimit::new(128 << 10);
-        let mut limit = SocketLimit::new();
+        let mut limit = SocketLimit::new(OriginKind::Client);
         limit.follow(&common, false, 0);
         assert!(!limit.update(&common, 1000, 1 << 20) && !limit.update(&common, 1010, 50 << 20));
         assert!(limit.update(&common, 1100, 50 << 20));
@@ -130,10 +153,35 @@ mod tests {
     }
 
     #[test]
+    fn the_limit_of_a_link_follows_its_rate() {
+        let common = UnsentLimit::new(u64::MAX);
+        for kind in [OriginKind::Route, OriginKind::Gateway, OriginKind::Leaf] {
+            let mut limit = SocketLimit::new(kind);
+            limit.follow(&common, false, 0);
+            assert_eq!(limit.bytes(), Some(128 << 10));
+            let mut age_ms = 0;
+            let mut sent_bytes = 0;
+            for (bytes_per_ms, expected) in [
+                (2500, Some(128 << 10)),
+                (25_000, Some(800_000)),
+                (250_000, None),
+                (2500, Some(128 << 10)),
+            ] {
+                for _ in 0..50 {
+                    age_ms += RATE_INTERVAL_MS;
+                    sent_bytes += bytes_per_ms * RATE_INTERVAL_MS;
+                    limit.update(&common, age_ms, sent_bytes);
+                }
+                assert_eq!(limit.bytes(), expected, "{kind:?} at {bytes_per_ms}");
+            }
+        }
+    }
+
+    #[test]
     fn a_full_socket_takes_writes_while_its_limit_falls() {
         const READ_BYTES_PER_SECOND: u64 = 100_000;
         let common = UnsentLimit::new(128 << 10);
-        let mut limit = SocketLimit::new();
+        let mut limit = SocketLimit::new(OriginKind::Client);
         let mut held_bytes = BYTES_MAX;
         let mut sent_bytes = BYTES_MAX;
         limit.follow(&common, true, sent_bytes);

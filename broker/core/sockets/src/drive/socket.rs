@@ -76,9 +76,13 @@ fn read_ready(socket: &TcpStream, buf: &mut impl BufMut) -> io::Result<usize> {
 }
 
 /// Writes pending output through a transport until it would block. The task is woken for the rest.
+///
+/// What a transport has taken cannot be overtaken. So while accounts take turns, it gets no more at a time than the
+/// `unsent_limit` of its socket.
 pub(super) fn write_through(
     connection: &Connection,
     transport: &mut Transport,
+    unsent_limit: Option<u32>,
     cx: &mut Context<'_>,
 ) -> io::Result<()> {
     loop {
@@ -87,6 +91,9 @@ pub(super) fn write_through(
             break;
         };
         let mut size = chunk.rest().len();
+        if let Some(limit) = unsent_limit.filter(|_| out.takes_turns()) {
+            size = size.min(limit as usize);
+        }
         if size > CONGESTED_WRITE_BYTES && out.share().is_backlogged() {
             size = CONGESTED_WRITE_BYTES;
         }

@@ -22,6 +22,7 @@ pub struct Tcp {
     ignores_readiness: AtomicBool,
     has_read: bool,
     has_written: bool,
+    written_bytes: u64,
 }
 
 impl Tcp {
@@ -31,6 +32,7 @@ impl Tcp {
             ignores_readiness: AtomicBool::new(false),
             has_read: false,
             has_written: false,
+            written_bytes: 0,
         }
     }
 
@@ -58,6 +60,11 @@ impl Tcp {
         std::mem::take(&mut self.has_written)
     }
 
+    /// The bytes that a transport has written.
+    pub(crate) fn written_bytes(&self) -> u64 {
+        self.written_bytes
+    }
+
     pub(crate) fn poll_write_ready(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.ignores_readiness.load(Relaxed) {
             true => Poll::Ready(Ok(())),
@@ -83,6 +90,7 @@ impl Tcp {
 
     fn record_write(&mut self, result: io::Result<usize>) -> io::Result<usize> {
         self.has_written |= result.is_ok();
+        self.written_bytes += *result.as_ref().unwrap_or(&0) as u64;
         result
     }
 }
