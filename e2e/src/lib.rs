@@ -21,6 +21,7 @@ mod process;
 mod program;
 pub mod raw;
 mod reading;
+mod slow_path;
 mod streams;
 mod system;
 pub mod token;
@@ -40,5 +41,6 @@ pub use ports::{free as free_port, free_for_up as free_up_port, release as relea
 pub use process::{Capture, Process};
 pub use program::{build as build_program, output_for, weir, weir_operator, weir_server};
 pub use reading::{Read, read_stream};
+pub use slow_path::SlowPath;
 pub use streams::{create_stream, stream_config};
 pub use wait::{DEADLINE, scaled, until, within};

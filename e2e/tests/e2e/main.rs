@@ -22,6 +22,7 @@ mod doctor;
 mod domains;
 mod erasure;
 mod expiry;
+mod fair_links;
 mod forming;
 mod full_disk;
 mod handover;
