@@ -223,7 +223,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Publishers of account {{ with printf "weir_account_info{account=%q}" $labels.account | query }}{{ first . | label "name" }}{{ else }}{{ $labels.account }}{{ end }} keep waiting for full queues
-          description: A stream or subscriber has been slower than its publishers for 30 minutes. Check the brokers' disks, and look for slow subscribers.
+          description: A stream or a link between brokers has been slower than its publishers for 30 minutes. Check the brokers' disks and the links' backlogs.
           runbook_url: docs/on-call/troubleshooting.md#weirbackpressure
       - alert: WeirPublishesSlow
         expr: |
