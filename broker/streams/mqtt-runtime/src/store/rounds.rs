@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use budget::Pressure;
+use mqtt::legacy::{Input, Resources, Round, State, Store, TICK_MS};
 use mqtt::limits::Stats;
-use mqtt::store::{Input, Resources, Round, State, Store, TICK_MS};
 use replicas::env::Env;
 use replicas::replica::Replica;
 use replicas::tasks::Tasks;

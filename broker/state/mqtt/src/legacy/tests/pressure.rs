@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::binary::{pack, unpack};
+use crate::legacy::RetainedUpdate;
 use crate::session::QoS::{AtLeastOnce, AtMostOnce};
 use crate::session::Will;
-use crate::store::RetainedUpdate;
 
 /// Each way to become full, and whether it also overdraws the store.
 type Shortage = (fn(&mut Store), bool);

@@ -3,7 +3,7 @@
 use subject::work;
 
 use super::*;
-use crate::store::pinned::MAX_PINNED_BYTES;
+use crate::legacy::pinned::MAX_PINNED_BYTES;
 
 /// `steps` builds state of the given size, and measures an operation beside it.
 fn assert_flat(size: usize, steps: impl Fn(&mut World, usize) -> u64) {

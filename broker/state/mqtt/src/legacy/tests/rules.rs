@@ -1,7 +1,7 @@
 use super::*;
+use crate::legacy::ReplayError;
 use crate::session::QoS::{AtLeastOnce, AtMostOnce};
 use crate::session::{Closure, Will};
-use crate::store::ReplayError;
 
 fn with_will(id: &str, delay_seconds: u32) -> Connect<'_> {
     let message = message("will", id);
