@@ -58,6 +58,7 @@ pub fn limits(configured: &MqttLimits) -> Limits {
             default.max_retained_messages,
         ),
         max_state_bytes: or(configured.max_state_bytes, default.max_state_bytes),
+        ..default
     }
 }
 

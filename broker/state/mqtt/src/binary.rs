@@ -6,8 +6,8 @@ use std::sync::Arc;
 use primitives::varint;
 
 use crate::session::{
-    Closure, Connect, Filter, Message, Outcome, QoS, Request, RetainHandling, SubscriptionOptions,
-    Will,
+    Closure, Connect, Filter, Login, Message, Outcome, QoS, Request, RetainHandling, Space,
+    SubscriptionOptions, Will,
 };
 
 pub(crate) trait Binary<'a>: Sized {
@@ -202,7 +202,8 @@ impl<'a, T: Binary<'a>> Binary<'a> for Arc<T> {
 
 binary!(enum QoS { 0 => AtMostOnce, 1 => AtLeastOnce, 2 => ExactlyOnce, });
 binary!(enum RetainHandling { 0 => Always, 1 => IfNew, 2 => Never, });
-binary!(enum Closure { 0 => TakenOver, 1 => QuotaExceeded, 2 => Unavailable, });
+binary!(enum Closure { 0 => TakenOver, 1 => QuotaExceeded, 2 => Unavailable, 3 => NotOwner, });
+binary!(enum Space { 0 => Ample, 1 => Scarce, });
 binary!(enum Outcome {
     0 => Done,
     1 => NoSubscribers,
@@ -217,7 +218,8 @@ binary!(struct Message<&'a [u8]> { subject, reply, headers, payload, qos, retain
 binary!(struct Filter { subject, share });
 binary!(struct SubscriptionOptions { qos, no_local, retain_as_published, identifier });
 binary!(struct Will<&'a [u8]> { message, delay_seconds });
-binary!(struct Connect<'a> { client_id, clean_start, expiry_seconds, window, resend_ms, will });
+binary!(struct Connect<'a> { client_id, clean_start, expiry_seconds, window, resend_ms, will } ..Connect::default());
+binary!(struct Login<'a> { user, is_entitled, is_peer });
 binary!(enum Request<'a> {
     0 => Connect(connect),
     1 => Disconnect { publish_will, expiry_seconds },
@@ -229,6 +231,10 @@ binary!(enum Request<'a> {
     7 => Received(packet_id),
     8 => Settle(packet_id),
     9 => Committed(packet_id, ticket),
+    10 => Withhold(packet_id),
+    11 => Reoffer,
+    12 => Admit { subject, size, qos, retain, packet_id },
+    13 => PublishAdmitted { message, packet_id },
 });
 
 /// A message as the store keeps it: encoded, so that journaling and sending it are plain copies.

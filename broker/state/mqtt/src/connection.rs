@@ -335,6 +335,9 @@ impl Machine {
                         Reason::SessionTakenOver,
                         "another connection has the same client ID",
                     ),
+                    Closure::NotOwner => {
+                        Error::new(Reason::NotAuthorized, "the session belongs to another user")
+                    }
                     Closure::QuotaExceeded => {
                         Error::new(Reason::QuotaExceeded, "the session store is full")
                     }
@@ -344,7 +347,7 @@ impl Machine {
                     ),
                 });
             }
-            (Event::Attached { .. } | Event::Deliver(_), _) => {}
+            (Event::Attached { .. } | Event::Unclaimed(_) | Event::Deliver(_), _) => {}
         }
         Ok(())
     }

@@ -12,7 +12,9 @@ use wire::mqtt::{EDGE, STORE};
 
 pub use self::pieces::{Assembler, split};
 use crate::binary::{Binary, binary};
-use crate::session::{Closure, Filter, Message, Outcome, QoS, Request, SubscriptionOptions};
+use crate::session::{
+    Closure, Filter, Login, Message, Outcome, QoS, Request, Space, SubscriptionOptions,
+};
 
 /// The first field of every frame. Frames of another version are ignored.
 pub(crate) const VERSION: u16 = 1;
@@ -88,6 +90,19 @@ pub(crate) fn put_request(connection: u64, request: &Request<'_>, out: &mut Vec<
     request.put(out);
 }
 
+/// Appends the op that carries the login of the connect that follows it in the same frame. It is a publish without a subject,
+/// which a store of feature level 5 ignores because the connection has no session yet.
+pub(crate) fn put_login(connection: u64, login: &Login<'_>, out: &mut Vec<u8>) {
+    let mut payload = Vec::new();
+    login.put(&mut payload);
+    let message = Message {
+        payload: &payload[..],
+        ..Message::default()
+    };
+    let packet_id = 0;
+    put_request(connection, &Request::Publish { message, packet_id }, out);
+}
+
 /// Begins a frame from a store. [`Push`]es follow.
 #[derive(Debug, Default)]
 pub(crate) struct EventHead {
@@ -135,6 +150,10 @@ pub(crate) enum Push<'a> {
         subscriptions: Vec<(Filter, SubscriptionOptions)>,
     },
     Closed(u64, Closure),
+    /// Only for a connect with a login.
+    Unclaimed(u64, Vec<Filter>),
+    /// Ends every frame on a channel from feature level 6 on. An edge of release 0.4.0 stops reading at it.
+    Space(Space),
 }
 binary!(enum Push<'a> {
     0 => Body(packed, expiry_seconds),
@@ -142,4 +161,6 @@ binary!(enum Push<'a> {
     2 => Release { connection, number, packet_id },
     3 => Attached { connection, is_present, subscriptions },
     4 => Closed(connection, closure),
+    5 => Unclaimed(connection, filters),
+    6 => Space(space),
 });

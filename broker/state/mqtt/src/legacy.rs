@@ -1,24 +1,22 @@
-//! An account's MQTT sessions, queues and retained messages, as a state machine without I/O.
+//! The session store of feature level 5, which keeps all queues in memory. [`crate::store`] replaces it at level 6.
 //!
 //! Its driver offers it input and asks for [`Round`]s. It makes each round's record durable before it sends anything of that
 //! round, and starts over from the journal if that fails.
 //!
 //! - `state`: what is durable; `checkpoint`: keeps the journal short; `pinned`: messages that are still in their frames.
-//! - `edges`: ops in, outcomes and pushes out; `access`: what an edge's links permit; `domains`: other stores.
+//! - `edges`: ops in, outcomes and pushes out; `domains`: other stores.
 //! - `sessions`: connecting, disconnecting, wills and expiry; `late_wills`: those of a failed broker.
-//! - `subscriptions`, `retained`, `token_index`, `id_map`: the indexes.
+//! - `subscriptions`, `retained`, `token_index`: the indexes.
 //! - `publish`: from a message to queues; `shared`: to which member; `delivery`: from queues to devices.
 //! - `admission`: what a full store refuses; `expiry`: frees expired messages in queues.
 //! - `tickets`: QoS 2 from a device into a stream; `listing`: sessions, for monitoring.
 
-mod access;
 mod admission;
 mod checkpoint;
 mod delivery;
 mod domains;
 mod edges;
 mod expiry;
-mod id_map;
 mod late_wills;
 mod listing;
 pub mod pieces;
@@ -40,15 +38,12 @@ use std::sync::Arc;
 use ahash::AHashMap;
 use bytes::Bytes;
 
-pub use self::access::Access;
 use self::admission::FullAt;
 pub use self::admission::Resources;
 use self::checkpoint::Checkpoint;
 use self::delivery::{Pace, Ready};
-pub use self::domains::RetainedUpdate;
 use self::edges::Edge;
 use self::expiry::Sweep;
-pub use self::listing::{Listing, SessionSummary};
 use self::pinned::Pinned;
 use self::publish::Recipient;
 use self::shared::Declined;
@@ -56,15 +51,10 @@ use self::state::{Alteration, MessageId, Record, SessionKey};
 pub use self::state::{ReplayError, State};
 use self::subscriptions::Subscriptions;
 use self::token_index::TokenIndex;
-use crate::binary::Binary;
-use crate::frame::EventHead;
 use crate::limits::{Limits, Stats};
 use crate::session::{Filter, Message};
+use crate::store::{Access, EventFrame, Input, MAX_MESSAGE_BYTES, RetainedUpdate, TICK_MS};
 
-/// How often [`Store::tick`] is to be called.
-pub const TICK_MS: u64 = 250;
-/// The largest message. With the rest of its round it has to fit one entry of the replicated log.
-pub const MAX_MESSAGE_BYTES: usize = 16 << 20;
 /// A round takes no more input once its record and frames have so many bytes.
 const ROUND_BYTES: usize = 1 << 20;
 
@@ -75,42 +65,6 @@ const SESSION_BYTES: usize = 512;
 const SUBSCRIPTION_BYTES: usize = 512;
 const MESSAGE_BYTES: usize = 128;
 const ENTRY_BYTES: usize = 64;
-
-pub enum Input {
-    /// From an edge. `is_remote` if it came through the tenant's account.
-    Frame {
-        frame: Bytes,
-        is_remote: bool,
-        access: Access,
-    },
-    /// An encoded [`RetainedUpdate`].
-    Retained {
-        subject: Bytes,
-        payload: Bytes,
-        access: Access,
-    },
-    /// From a NATS publisher, an import or another store.
-    Message {
-        message: Message<Bytes>,
-        /// Where to confirm it.
-        confirm: Option<Bytes>,
-    },
-}
-
-impl Input {
-    pub fn size(&self) -> usize {
-        size_of::<Input>()
-            + match self {
-                Input::Frame { frame, access, .. } => frame.len() + access.size(),
-                Input::Retained {
-                    subject,
-                    payload,
-                    access,
-                } => subject.len() + payload.len() + access.size(),
-                Input::Message { message, .. } => message.size(),
-            }
-    }
-}
 
 #[derive(Debug, Default)]
 pub struct Round {
@@ -135,25 +89,6 @@ pub struct Round {
     pub confirmations: Vec<(Bytes, Option<usize>)>,
     /// An invariant that this round broke. Then nothing of it may be stored or sent, and the store must be rebuilt.
     pub violation: Option<&'static str>,
-}
-
-#[derive(Debug)]
-pub struct EventFrame {
-    pub edge: u64,
-    pub is_remote: bool,
-    head: EventHead,
-    pushes: Vec<u8>,
-}
-
-impl EventFrame {
-    /// Left to the driver, which can do it while the store computes the next round.
-    pub fn encode(&self) -> Bytes {
-        let size = size_of::<EventHead>() + self.head.outcomes.len() + self.pushes.len();
-        let mut frame = Vec::with_capacity(size);
-        self.head.put(&mut frame);
-        frame.extend_from_slice(&self.pushes);
-        frame.into()
-    }
 }
 
 /// The capacity for a round's buffer, given its length in the last round. Growing it would copy it several times.

@@ -13,7 +13,7 @@ use self::events::{PackedDelivery, Run, Sorter};
 pub use self::requests::Requests;
 use crate::binary::Binary;
 use crate::frame::{self, EventHead, Op, Push, RequestHead, VERSION};
-use crate::session::{Closure, Event, Outcome, Request};
+use crate::session::{Closure, Event, Outcome, Request, Space};
 
 /// Ops of so many bytes make a frame.
 const FRAME_BYTES: usize = 256 << 10;
@@ -60,6 +60,7 @@ pub struct Link {
     answered_ms: u64,
     is_silent: bool,
     is_lost: bool,
+    space: Option<Space>,
 }
 
 #[derive(Default)]
@@ -115,6 +116,15 @@ impl Link {
                 }
             }
         }
+        if let Request::Connect(connect) = request
+            && let Some(login) = &connect.login
+        {
+            self.append(connection, &[false; 2], |out| {
+                frame::put_login(connection, login, out);
+                frame::put_request(connection, request, out);
+            });
+            return None;
+        }
         let put = |out: &mut Vec<u8>| frame::put_request(connection, request, out);
         self.append(connection, &[request.is_answered()], put);
         None
@@ -127,6 +137,11 @@ impl Link {
             let put = |out: &mut Vec<u8>| out.extend_from_slice(&requests.ops);
             self.append(requests.connection, &requests.is_answered, put);
         }
+    }
+
+    /// What the store last reported. `None` while it is one of feature level 5.
+    pub fn space(&self) -> Option<Space> {
+        self.space
     }
 
     /// The size of the ops that are kept for retransmission.
@@ -373,6 +388,10 @@ impl Link {
                         }
                     }
                 }
+                Push::Unclaimed(connection, filters) => {
+                    sorter.tell(connection, Event::Unclaimed(filters));
+                }
+                Push::Space(space) => self.space = Some(space),
                 Push::Closed(connection, closure) => {
                     if (self.connections.get(&connection)).is_some_and(|it| !it.is_closing) {
                         self.connections.remove(&connection);

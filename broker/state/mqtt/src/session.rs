@@ -117,7 +117,19 @@ pub struct Will<B> {
     pub delay_seconds: u32,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Who connects. A store of feature level 5 ignores it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Login<'a> {
+    /// An identity that survives the rotation of the user's keys. Empty for a client that did not authenticate.
+    pub user: &'a [u8],
+    /// The user may subscribe to every filter of the [`Event::Unclaimed`] that this connection got.
+    pub is_entitled: bool,
+    /// The client is the store of another domain. It is sent only what this store's own devices publish. What it
+    /// publishes is not retained, unless the subject begins with [`wire::mqtt::RETAINED`].
+    pub is_peer: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Connect<'a> {
     pub client_id: &'a [u8],
     pub clean_start: bool,
@@ -128,11 +140,13 @@ pub struct Connect<'a> {
     /// Unacknowledged deliveries are sent again after this long; 0 for only on reconnection.
     pub resend_ms: u32,
     pub will: Option<Will<&'a [u8]>>,
+    /// `None` from an edge of release 0.4.0, which may use any session.
+    pub login: Option<Login<'a>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request<'a> {
-    /// The first request of a connection. Answered by [`Event::Attached`] or [`Event::Closed`].
+    /// The first request of a connection. Answered by [`Event::Attached`], [`Event::Unclaimed`] or [`Event::Closed`].
     Connect(Connect<'a>),
     /// The last request of a connection, however it ended.
     Disconnect {
@@ -162,6 +176,29 @@ pub enum Request<'a> {
     Settle(u16),
     /// A stream has committed the publish with this packet identifier and [ticket](Outcome::Ticket).
     Committed(u16, u64),
+
+    // An earlier store stops at the following requests. Send them only once `Link::space` is known.
+    /// Ends a delivery that the user may not receive, in place of [`Request::Settle`]. The store keeps the message and all
+    /// later ones on its subject for the session's next connection. A shared one goes back to its group.
+    Withhold(u16),
+    /// The user's permissions have changed, so the store delivers again what was withheld.
+    Reoffer,
+    /// Whether the store would take this publish. It stores and delivers nothing. The outcome is [`Outcome::QuotaExceeded`],
+    /// or else [`Outcome::Done`] for QoS 1, and [`Outcome::Ticket`] or [`Outcome::Committed`] for QoS 2. A ticket stays the
+    /// same until the packet identifier is published or released. It is new if the message has yet to be published.
+    Admit {
+        subject: &'a [u8],
+        /// [`Message::size`].
+        size: usize,
+        qos: QoS,
+        retain: bool,
+        packet_id: u16,
+    },
+    /// A publish that its capturing stream has committed. No storage limit refuses it.
+    PublishAdmitted {
+        message: Message<&'a [u8]>,
+        packet_id: u16,
+    },
 }
 
 impl Request<'_> {
@@ -179,7 +216,13 @@ impl Request<'_> {
         use Request::*;
         !matches!(
             self,
-            Connect(_) | Disconnect { .. } | DropWill | Settle(_) | Committed(..)
+            Connect(_)
+                | Disconnect { .. }
+                | DropWill
+                | Settle(_)
+                | Committed(..)
+                | Withhold(_)
+                | Reoffer
         )
     }
 }
@@ -223,6 +266,16 @@ pub enum Closure {
     QuotaExceeded,
     /// The store does not answer, or has given this broker up.
     Unavailable,
+    /// The session belongs to another user, and is unchanged. Only for a connect with a [`Login`].
+    NotOwner,
+}
+
+/// How much storage a store has left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Space {
+    /// It refuses no publish, and will not soon. [`Request::PublishAdmitted`] needs no [`Request::Admit`] for QoS 1.
+    Ample,
+    Scarce,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -234,6 +287,9 @@ pub enum Event {
         /// For [`wire::mqtt::StoreQueue::new`].
         store_id: u64,
     },
+    /// The session has no user yet, and is unchanged. If the user may subscribe to all these filters, the connection repeats
+    /// its connect with [`Login::is_entitled`]. Otherwise it must close.
+    Unclaimed(Vec<Filter>),
     /// To the oldest request without one, of those that are [answered](Request::is_answered).
     Answer(Outcome),
     Deliver(Delivery),

@@ -13,9 +13,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mqtt::frame;
-use mqtt::legacy::{Listing, RetainedUpdate, Round};
+use mqtt::legacy::Round;
 use mqtt::limits::{STREAM, Stats};
 use mqtt::session::Filter;
+use mqtt::store::{Listing, RetainedUpdate};
 use parking_lot::Mutex;
 use replicas::bus::{Handler, Outgoing, SubscriptionId};
 use replicas::env::Env;

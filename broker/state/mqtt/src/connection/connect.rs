@@ -115,6 +115,7 @@ impl Machine {
             window: self.settings.window.min(connect.receive_maximum),
             resend_ms,
             will,
+            login: None,
         }));
         self.phase = Phase::Attaching;
         Ok(())

@@ -2,45 +2,10 @@
 //!
 //! An update only sets the retained message. Current subscribers get the ordinary copy that routing carries.
 
-use bytes::Bytes;
-use wire::mqtt::{RETAINED, SOURCE};
-
-use super::{Access, MAX_MESSAGE_BYTES, Store};
-use crate::binary::{Binary, unpack};
-use crate::frame::VERSION;
+use super::Store;
 use crate::session::Message;
-
-/// A packed message with which one of the store's own devices has set or cleared a retained message.
-#[derive(Debug)]
-pub struct RetainedUpdate(pub(super) Bytes);
-
-impl RetainedUpdate {
-    /// The subject and the payload that carry it.
-    pub fn encode(&self) -> Option<(Vec<u8>, Vec<u8>)> {
-        let message = unpack(&self.0)?;
-        // Other domains have other users.
-        let headers = wire::headers::without(message.headers, |name| name == SOURCE.as_bytes());
-        let mut payload = Vec::with_capacity(self.0.len());
-        VERSION.put(&mut payload);
-        let sent = Message {
-            subject: &[][..],
-            headers: &headers[..],
-            ..message
-        };
-        sent.put(&mut payload);
-        Some(([RETAINED.as_bytes(), message.subject].concat(), payload))
-    }
-}
-
-fn decode<'a>(subject: &'a [u8], mut payload: &'a [u8]) -> Option<Message<&'a [u8]>> {
-    u16::take(&mut payload).filter(|version| *version == VERSION)?;
-    let subject = subject.strip_prefix(RETAINED.as_bytes())?;
-    let message = Message {
-        subject,
-        ..unpack(payload)?
-    };
-    (subject::is_literal(subject) && message.size() <= MAX_MESSAGE_BYTES).then_some(message)
-}
+use crate::store::Access;
+use crate::store::exchange::decode_retained;
 
 impl Store {
     /// A quarter of each limit is left to the store's own devices. Overwrites of a similar size may use it too.
@@ -58,7 +23,7 @@ impl Store {
     }
 
     pub(super) fn receive_retained(&mut self, subject: &[u8], payload: &[u8], access: &Access) {
-        match decode(subject, payload) {
+        match decode_retained(subject, payload) {
             Some(message) if !access.may_publish(message.subject) => {
                 self.stats.denied_messages += 1
             }

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use ahash::AHashMap;
 use bytes::Bytes;
 
-use super::id_map::IdMap;
 use super::state::{Change, MessageId, PackedWill, Progress, SessionKey};
 use super::{Access, EventFrame, Store, TICK_MS, expected_bytes};
 use crate::binary::Binary;
 use crate::frame::{EventHead, Op, Push, RequestHead, VERSION};
+use crate::id_map::IdMap;
 use crate::session::{Closure, Outcome, Request};
 
 /// An edge that is silent for so long has died: its sessions are detached and their wills published.
@@ -237,7 +237,11 @@ impl Store {
         packed: Option<Bytes>,
     ) -> Outcome {
         match request {
-            Request::Connect(_) => {}
+            Request::Connect(_) | Request::Withhold(_) | Request::Reoffer => {}
+            // No edge sends these to a store that has not pushed its space.
+            Request::Admit { .. } | Request::PublishAdmitted { .. } => {
+                return Outcome::QuotaExceeded;
+            }
             Request::Disconnect {
                 publish_will,
                 expiry_seconds,

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::id_map::IdMap;
 use crate::binary::{Binary, binary};
+use crate::id_map::IdMap;
 use crate::session::{Filter, NEVER, Outcome, QoS, SubscriptionOptions};
 
 /// The first field of every record.

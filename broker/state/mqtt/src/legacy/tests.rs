@@ -282,6 +282,7 @@ fn persistent(id: &str) -> Connect<'_> {
         window: 4,
         resend_ms: 0,
         will: None,
+        login: None,
     }
 }
 

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use budget::Pressure;
-use mqtt::legacy::{Input, Resources, Round, State, Store, TICK_MS};
+use mqtt::legacy::{Resources, Round, State, Store};
 use mqtt::limits::Stats;
+use mqtt::store::{Input, TICK_MS};
 use replicas::env::Env;
 use replicas::replica::Replica;
 use replicas::tasks::Tasks;

@@ -106,7 +106,7 @@ impl Reader {
                 }
                 Event::Answer(_) => self.asked.pop_front().unwrap(),
                 Event::Release(packet_id) => packet_id,
-                Event::Written(..) => unreachable!("no stream is written"),
+                other @ (Event::Written(..) | Event::Unclaimed(_)) => panic!("{other:?}"),
             };
             self.unreleased.remove(&released);
             world.send(self.device, Request::Settle(released));

@@ -13,7 +13,7 @@ const MAX_GAP: usize = 16;
 const SPARE_SLOTS: usize = 1024;
 
 #[derive(Debug, smart_default::SmartDefault)]
-pub(super) struct IdMap<T> {
+pub(crate) struct IdMap<T> {
     /// The entries before the window.
     older: BTreeMap<u64, T>,
     /// A slot for each id from `first` on.

@@ -12,11 +12,11 @@ impl Access {
         self.0.iter().map(Bytes::len).sum()
     }
 
-    pub(super) fn may_publish(&self, subject: &[u8]) -> bool {
+    pub(crate) fn may_publish(&self, subject: &[u8]) -> bool {
         self.allows(subject, LinkRule::AllowPublish, LinkRule::DenyPublish)
     }
 
-    pub(super) fn may_receive(&self, subject: &[u8]) -> bool {
+    pub(crate) fn may_receive(&self, subject: &[u8]) -> bool {
         self.allows(subject, LinkRule::AllowReceive, LinkRule::DenyReceive)
     }
 
