@@ -6,8 +6,10 @@
 pub(crate) mod encoding;
 #[cfg(test)]
 mod tests;
+mod transaction;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -18,6 +20,7 @@ use crate::lineage::Lineage;
 use crate::timeline::Downtime;
 
 pub use encoding::MAX_CONFIG_BYTES;
+pub use transaction::{Transaction, TransactionPart, Write};
 
 /// Most messages in one publish command.
 pub const MAX_BATCH_MESSAGES: usize = 512;
@@ -80,6 +83,10 @@ pub enum Action {
         id: String,
         messages: Vec<Publish>,
     },
+    /// The writes of an MQTT session store. They are shared, so that a proposal can be repeated without a copy.
+    Transact(Arc<Transaction>),
+    /// A part of such writes, if they exceed one command.
+    TransactPart(TransactionPart),
     /// Messages that the leader read from the stream's mirror or from one of its sources.
     Copy(Copied),
     /// Add ids of stored messages to the duplicate window.

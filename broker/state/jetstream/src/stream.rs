@@ -7,6 +7,7 @@
 //! - `publish.rs` validates and stores one message, and `rehearse.rs` is its dry run.
 //! - `batch.rs` handles atomic batches, `fast.rs` fast batches, and `counter.rs` counters.
 //! - `copy.rs` stores the messages of mirrors and sources, and `restore.rs` those of a backup.
+//! - `transactions.rs` applies the writes of an MQTT session store.
 //! - `limits.rs` and `expiry.rs` enforce the size and age limits.
 //! - `expired_letters.rs` holds expired messages for their dead letters, and `live.rs` hides them from the other rules.
 //! - `leases.rs` renews the TTLs of a bucket's values.
@@ -49,6 +50,7 @@ mod restore;
 mod schedules;
 #[cfg(test)]
 mod tests;
+mod transactions;
 mod transfer;
 
 use std::collections::BTreeMap;
@@ -78,6 +80,7 @@ use effect::Changes;
 use expiry::Ttls;
 use fast::Batches;
 use schedules::Schedules;
+use transactions::Transactions;
 
 /// The estimated memory of a per-message TTL.
 const TTL_BYTES: u64 = 64;
@@ -119,6 +122,7 @@ pub struct StreamMachine {
     schedules: Schedules,
     /// Fast batches that are not complete.
     batches: Batches,
+    transactions: Transactions,
     restoration: Restoration,
     /// An empty stream reports 1 as its first sequence, because it was configured so or was purged.
     begins_at_one: bool,
@@ -162,6 +166,7 @@ impl StreamMachine {
             copied: BTreeMap::new(),
             schedules: Schedules::default(),
             batches: Batches::default(),
+            transactions: Transactions::default(),
             restoration: Restoration::Complete,
             checked_last_seq: 0,
             source_indexes: BTreeMap::new(),
@@ -352,6 +357,7 @@ impl StreamMachine {
             + self.dedupe.memory_bytes()
             + self.ttls.len() as u64 * TTL_BYTES
             + self.held.seqs.memory_bytes()
+            + self.transactions.memory_bytes()
             + self.config_bytes
             + self.consumers.memory_bytes()
     }

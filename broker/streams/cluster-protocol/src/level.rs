@@ -71,6 +71,8 @@ features! {
         BucketLeases,
         /// Ack subjects may end with their consumer's ID. An older leader would not receive such acks.
         IdentifiedAcks,
+        /// An MQTT session store keeps its sessions and messages as records, which it writes in transactions.
+        MqttRecords,
     }
 }
 

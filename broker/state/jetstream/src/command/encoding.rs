@@ -8,7 +8,7 @@ use stream_snapshot::legacy::REMOVED_RANGES_MAX;
 use super::{
     Action, BatchBounds, Command, ConsumerProgress, Copied, CopiedMessage, DeadLetterBatch,
     MAX_ATOMIC_MESSAGES, MAX_BATCH_IDS, MAX_BATCH_MESSAGES, Mark, MessageId, OriginNote,
-    ProposalId, Publish, Purge, Restore,
+    ProposalId, Publish, Purge, Restore, Transaction, TransactionPart,
 };
 use crate::archive::Change;
 use crate::codec::{Damaged, Reader, Writer};
@@ -54,6 +54,8 @@ const ARCHIVE: u8 = 23;
 const OBJECT_BATCH: u8 = 24;
 const COUNT_DOWNTIME: u8 = 30;
 const BEGIN_LEASES: u8 = 36;
+const TRANSACT: u8 = 50;
+const TRANSACT_PART: u8 = 51;
 
 const NOTE_NO_MARK: u8 = 1;
 const NOTE_MARK: u8 = 2;
@@ -110,11 +112,14 @@ impl Command {
         })
     }
 
-    /// Whether an encoded command has only plain publishes or consumers' progress.
+    /// Whether an encoded command has only plain publishes, a transaction or consumers' progress.
     pub fn is_traffic(encoded: &[u8]) -> bool {
         matches!(
             encoded,
-            [PUBLISH_BATCH | OBJECT_BATCH | CONSUMER_PROGRESS, ..]
+            [
+                PUBLISH_BATCH | OBJECT_BATCH | TRANSACT | CONSUMER_PROGRESS,
+                ..
+            ]
         )
     }
 
@@ -141,6 +146,8 @@ impl Command {
                 let sizes = messages.iter().map(|copy| copy.message.size() + 32);
                 256 + sizes.sum::<usize>()
             }
+            Action::Transact(transaction) => transaction.size_bound(),
+            Action::TransactPart(part) => 256 + part.bytes.len(),
             _ => 256,
         }
     }
@@ -169,6 +176,8 @@ impl Action {
             Action::ObjectBatch(_) => OBJECT_BATCH,
             Action::FastBatch { .. } => FAST_BATCH,
             Action::AtomicBatch { .. } => ATOMIC_BATCH,
+            Action::Transact(_) => TRANSACT,
+            Action::TransactPart(_) => TRANSACT_PART,
             Action::Copy(copied) if copied.note.is_some() => COPY_NOTE,
             Action::Copy(copied) if copied.is_gap => COPY_GAP,
             Action::Copy(copied) if copied.remembers_ids => COPY_REMEMBERING_IDS,
@@ -216,6 +225,8 @@ fn write_action(out: &mut Writer, action: &Action) {
             out.str(id);
             out.list(messages, write_message);
         }
+        Action::Transact(transaction) => transaction.write(out),
+        Action::TransactPart(part) => part.write(out),
         Action::Copy(copied) => write_copied(out, copied),
         Action::RememberIds(ids) => out.list(ids, |out, id| {
             out.bytes(&id.id);
@@ -267,6 +278,8 @@ fn read_action(kind: u8, input: &mut Reader) -> Result<Action, Damaged> {
         PUBLISH_BATCH => Action::PublishBatch(read_messages(input, MAX_BATCH_MESSAGES)?),
         OBJECT_BATCH => Action::ObjectBatch(read_messages(input, MAX_BATCH_MESSAGES)?),
         FAST_BATCH => read_fast_batch(input)?,
+        TRANSACT => Action::Transact(Transaction::read(input)?.into()),
+        TRANSACT_PART => Action::TransactPart(TransactionPart::read(input)?),
         ATOMIC_BATCH => Action::AtomicBatch {
             id: read_name(input)?,
             messages: read_messages(input, MAX_ATOMIC_MESSAGES)?,

@@ -12,6 +12,7 @@ use super::expiry::Ttls;
 use super::fast::Batches;
 use super::restore::Restoration;
 use super::schedules::Schedules;
+use super::transactions::Transactions;
 use crate::archive::ObjectTable;
 use crate::codec::{Damaged, Reader, UNLIMITED, Writer};
 use crate::command::encoding::{read_consumer, read_json, write_json};
@@ -40,6 +41,7 @@ const TAG_CLOCK: u8 = 1;
 const TAG_ASSIGNMENT_VERSION: u8 = 2;
 const TAG_ARCHIVE: u8 = 3;
 const TAG_HELD: u8 = 4;
+const TAG_TRANSACTIONS: u8 = 5;
 /// The first version, which had no source positions.
 const VERSION_WITHOUT_SOURCES: u8 = 1;
 /// The last version without schedules.
@@ -139,6 +141,7 @@ impl StreamMachine {
             (TAG_ASSIGNMENT_VERSION, version),
             (TAG_ARCHIVE, self.archive.encode()),
             (TAG_HELD, self.held.encode()),
+            (TAG_TRANSACTIONS, self.transactions.encode()),
         ];
         let set = fields
             .into_iter()
@@ -153,6 +156,7 @@ impl StreamMachine {
             TAG_ASSIGNMENT_VERSION => self.assignment_version = field.u64("assignment version")?,
             TAG_ARCHIVE => self.archive = ObjectTable::decode(&mut field)?,
             TAG_HELD => self.held = Held::decode(&mut field)?,
+            TAG_TRANSACTIONS => self.transactions = Transactions::decode(&mut field)?,
             TAG_CLOCK => self.timeline.decode_steps(&mut field)?,
             _ => return Err(input.newer("stream state")),
         }
@@ -242,6 +246,7 @@ impl StreamMachine {
                 ..=VERSION_WITHOUT_BEGINNING => false,
                 _ => input.u8("beginning")? != 0,
             },
+            transactions: Transactions::default(),
             checked_last_seq: 0,
             source_indexes: BTreeMap::new(),
             is_configured_for_leases: false,

@@ -12,6 +12,8 @@ const MESSAGE_BYTES: u64 = 256;
 const TEXT_COPIES: u64 = 2;
 /// A pending message or a lane, on a leader.
 const PENDING_BYTES: u64 = 400;
+/// A part of a transaction is staged, and then decoded and stored.
+const PART_COPIES: u64 = 4;
 /// What the other commands can build from one of their bytes.
 const BYTES_PER_ENCODED_BYTE: u64 = 32;
 
@@ -70,6 +72,12 @@ impl<F: FnMut(&str) -> bool> Forecast<F> {
             | Action::ObjectBatch(messages)
             | Action::FastBatch { messages, .. }
             | Action::AtomicBatch { messages, .. } => self.of_messages(messages.iter()),
+            Action::Transact(transaction) => {
+                let puts = transaction.puts();
+                puts.map(|(subject, payload)| self.of_message(subject.len(), payload.len()))
+                    .sum()
+            }
+            Action::TransactPart(_) => PART_COPIES * encoded_bytes as u64,
             Action::Copy(copied) => self.of_messages(copied.messages.iter().map(|it| &it.message)),
             Action::Restore(Restore::Messages(messages)) => {
                 self.of_messages(messages.iter().map(|it| &it.message))
@@ -101,12 +109,14 @@ impl<F: FnMut(&str) -> bool> Forecast<F> {
     }
 
     fn of_messages<'a>(&self, messages: impl Iterator<Item = &'a Publish>) -> u64 {
-        let of_message = |message: &Publish| {
-            let texts = (message.subject.len() + message.headers.len()) as u64;
-            let record = u64::from(self.is_in_memory) * (texts + message.payload.len() as u64);
-            MESSAGE_BYTES + TEXT_COPIES * texts + record
-        };
-        messages.map(of_message).sum()
+        messages
+            .map(|it| self.of_message(it.subject.len() + it.headers.len(), it.payload.len()))
+            .sum()
+    }
+
+    fn of_message(&self, text_bytes: usize, payload_bytes: usize) -> u64 {
+        let record = u64::from(self.is_in_memory) * (text_bytes + payload_bytes) as u64;
+        MESSAGE_BYTES + TEXT_COPIES * text_bytes as u64 + record
     }
 
     fn add_progress(&mut self, of: &ConsumerProgress) {

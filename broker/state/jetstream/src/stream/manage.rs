@@ -32,6 +32,8 @@ impl StreamMachine {
         }
         match action {
             Action::DeleteMsg { seq, no_erase } => self.delete_msg(*seq, *no_erase, changes),
+            Action::Transact(transaction) => self.transact(transaction, changes),
+            Action::TransactPart(part) => self.transact_part(part, changes),
             Action::Purge(purge) => self.purge(purge, changes, effects),
             Action::UpdateConfig(config) => self.update_config(config, changes, effects),
             Action::SetAssignmentVersion(version) => {

@@ -93,7 +93,7 @@ impl StreamMachine {
             }
             Restore::Remove(ranges) => {
                 for range in ranges {
-                    self.remove_restored(range, changes)?;
+                    self.remove_range(range, changes)?;
                 }
             }
             Restore::Abandon => self.restoration = Restoration::Abandoned,
@@ -150,7 +150,7 @@ impl StreamMachine {
         }
         let headers = PublishHeaders::parse(&message.headers);
         let ttl = match headers.ttl.and_then(headers::ttl) {
-            Some(ttl) if self.config.allow_msg_ttl => ttl,
+            Some(ttl) if self.restores_ttl_of(&message.subject) => ttl,
             _ => Ttl::Unset,
         };
         // A backup has the value of each record that is still valid, so nothing is revived.
@@ -187,7 +187,7 @@ impl StreamMachine {
         Ok(Ok(()))
     }
 
-    fn remove_restored(
+    pub(super) fn remove_range(
         &mut self,
         range: &RangeInclusive<u64>,
         changes: &mut Changes,

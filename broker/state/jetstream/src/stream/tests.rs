@@ -19,6 +19,7 @@ mod purges;
 mod rehearse;
 mod restore;
 mod schedules;
+mod transactions;
 
 use bytes::Bytes;
 use messages::{Filters, MemoryStore};

@@ -146,17 +146,32 @@ impl Replica {
         // A client can rename a stream of its own messages into a journal.
         if is_journal(machine) && subject == STATE.as_bytes() {
             *self.admission.live_bytes.lock() = wire::headers::get_number(headers, LIVE_BYTES);
-            if !self.is_leader() {
-                let claimed = wire::headers::get_number(headers, MEMORY_BYTES).unwrap_or(0);
-                // A restored journal can claim anything, so a claim ends at the account's threshold.
-                let memory = &self.admission.session_store;
-                memory.set(claimed.min(memory.amount() + memory.share().headroom()));
-            }
+            self.reserve_session_store(|| {
+                wire::headers::get_number(headers, MEMORY_BYTES).unwrap_or(0)
+            });
+        }
+    }
+
+    /// A stream that is written in transactions has no superseded records, so all of it is charged.
+    pub(super) fn follow_transaction(&self, machine: &StreamMachine) {
+        *self.admission.live_bytes.lock() = None;
+        self.reserve_session_store(|| machine.writer_bytes());
+    }
+
+    /// Charges a follower for the session store that it would build as the leader.
+    fn reserve_session_store(&self, claimed: impl FnOnce() -> u64) {
+        if !self.is_leader() {
+            // A restored journal can claim anything, so a claim ends at the account's threshold.
+            let memory = &self.admission.session_store;
+            memory.set(claimed().min(memory.amount() + memory.share().headroom()));
         }
     }
 
     /// Reads that record from the disk. If it is unreadable, the whole journal is charged until the next one.
     pub(super) fn load_live_bytes(&self, machine: &StreamMachine) {
+        if machine.writer_bytes() > 0 {
+            return self.follow_transaction(machine);
+        }
         let store = machine.store();
         let last = is_journal(machine).then(|| store.get(store.last_seq()).ok()?);
         *self.admission.live_bytes.lock() = None;

@@ -28,6 +28,8 @@ impl LogGate {
                 | Action::ObjectBatch(_)
                 | Action::FastBatch { .. }
                 | Action::AtomicBatch { .. }
+                | Action::Transact(_)
+                | Action::TransactPart(_)
                 | Action::Copy(_)
                 | Action::Restore(Restore::Messages(_))
                 | Action::StoreDeadLetters(_)

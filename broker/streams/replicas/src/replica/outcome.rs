@@ -95,6 +95,9 @@ impl Observer for Outcome<'_> {
             self.replica
                 .set_live_bytes(machine, &last.subject, &last.headers);
         }
+        if let Action::Transact(_) | Action::TransactPart(_) = command.action {
+            self.replica.follow_transaction(machine);
+        }
         let log = &self.replica.log;
         if let Some(id) = command.proposal
             && let Some(request) = RequestId::from_proposal_number(id.number)

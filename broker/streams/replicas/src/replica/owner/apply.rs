@@ -149,6 +149,8 @@ fn may_visit_many(action: &Action, machine: &StreamMachine) -> bool {
                 || machine.store().subject_count(&purge.filter) >= LARGE_MESSAGES
         }
         Action::UpdateConfig(_) | Action::RememberIds(_) | Action::CountDowntime(_) => true,
+        Action::Transact(transaction) => machine.removal_count(transaction) >= LARGE_MESSAGES,
+        Action::TransactPart(part) => part.is_last,
         Action::Archive(change) => matches!(change.step, jetstream::archive::Step::Abandon(_)),
         Action::CreateConsumer { config, .. } => {
             config.deliver_policy == DeliverPolicy::LastPerSubject && config.has_wildcards()
