@@ -10,7 +10,6 @@ use crate::workspace::{CRATES, Crate};
 const EXCEPTIONS: List<'_> = &[
     ("task-cpu", "chain.rs yielding.rs"),
     ("federation", "transfer/source.rs"),
-    ("mqtt-runtime", "store/journal.rs store/rounds.rs"),
 ];
 
 fn names_tokio_yield(code: &[Token]) -> bool {

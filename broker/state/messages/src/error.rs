@@ -83,6 +83,14 @@ impl Error {
         }
     }
 
+    /// The message whose stored bytes are corrupt. Unlike an unreadable one, it may be given up.
+    pub fn corrupt_seq(&self) -> Option<u64> {
+        match self {
+            Error::Damaged { seq } => Some(*seq),
+            _ => None,
+        }
+    }
+
     pub(crate) fn cold(read: Arc<dyn DiskRead>) -> Error {
         Error::Cold(Box::new(ColdRead::new(read)))
     }

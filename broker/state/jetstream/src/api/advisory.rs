@@ -31,6 +31,7 @@ pub enum Advisory {
     RestoreComplete(RestoreComplete),
     ApiAudit(ApiAudit),
     ApiLimitReached(ApiLimitReached),
+    MqttSessionEvicted(MqttSessionEvicted),
 }
 
 /// The change that a stream or consumer advisory reports.
@@ -229,6 +230,13 @@ pub struct ApiLimitReached {
     pub dropped: u64,
 }
 
+/// An absent MQTT session ended because its store's share of the storage was full.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct MqttSessionEvicted {
+    pub client_id: String,
+    pub disconnected: Timestamp,
+}
+
 const PREFIX: &str = "$JS.EVENT.ADVISORY";
 
 impl Advisory {
@@ -264,6 +272,7 @@ impl Advisory {
             Advisory::RestoreComplete(_) => "io.nats.jetstream.advisory.v1.restore_complete",
             Advisory::ApiAudit(_) => "io.nats.jetstream.advisory.v1.api_audit",
             Advisory::ApiLimitReached(_) => "io.nats.jetstream.advisory.v1.api_limit_reached",
+            Advisory::MqttSessionEvicted(_) => "io.weir.advisory.v1.mqtt_session_evicted",
         }
     }
 
@@ -310,6 +319,7 @@ impl Advisory {
             Advisory::RestoreComplete(event) => of_stream("RESTORE_COMPLETE", &event.stream),
             Advisory::ApiAudit(_) => format!("{PREFIX}.API"),
             Advisory::ApiLimitReached(_) => format!("{PREFIX}.API.LIMIT_REACHED"),
+            Advisory::MqttSessionEvicted(_) => format!("{PREFIX}.MQTT.SESSION_EVICTED"),
         }
     }
 

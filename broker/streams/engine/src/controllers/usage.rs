@@ -96,6 +96,8 @@ impl Quotas {
             room: if is_on_credit { Arc::default() } else { room },
             server: self.of_server(storage).clone(),
             replicas,
+            account_limit: (allowance.as_ref())
+                .and_then(|it| it.left(replicas, storage, &TierUsage::new())),
             prohibition: match allowance {
                 Some(allowance) if allowance.of(replicas).is_none() => Some(ApiError::NO_LIMITS),
                 None if self.accounts.is_disabled(&account) => {

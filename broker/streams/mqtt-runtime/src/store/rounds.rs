@@ -1,31 +1,41 @@
-//! The task that owns a session store and computes its rounds. It does no I/O.
+//! The task that owns a session store and computes its rounds. It reads the stream, but does not change it.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use budget::Pressure;
-use mqtt::legacy::{Resources, Round, State, Store};
 use mqtt::limits::Stats;
-use mqtt::store::{Input, TICK_MS};
+use mqtt::store::{Input, Round, Store, Survey, TICK_MS};
+use replicas::blocking;
 use replicas::env::Env;
 use replicas::replica::Replica;
 use replicas::tasks::Tasks;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
-use super::ListingRequest;
+use super::failure::Failure;
 use super::inbox::Inbox;
+use super::log::StreamLog;
+use super::registry::DeletionRequest;
+use super::resources::{self, now_ms};
 
 const TICK: Duration = Duration::from_millis(TICK_MS);
-/// With more sessions than this, a listing would block the worker's other tasks.
-const MANY_SESSIONS: u64 = 10_000;
+
+/// A part of a client ID, and where to send the survey of the sessions that match it.
+pub(super) type SurveyRequest = (String, oneshot::Sender<Survey>);
+
+pub(super) struct Requests {
+    pub surveys: mpsc::Receiver<SurveyRequest>,
+    pub deletions: mpsc::Receiver<DeletionRequest>,
+}
 
 /// A round to commit and send.
 pub(super) struct Computed {
     pub round: Round,
     pub stats: Stats,
+    /// Where to send whether a deleted session existed, once the round is committed.
+    pub deletion: Option<(oneshot::Sender<bool>, bool)>,
     /// Receives the congested edges once the round is sent. Until then, the next round keeps collecting inputs.
     pub sent: oneshot::Sender<Vec<u64>>,
 }
@@ -34,83 +44,99 @@ pub(super) struct Rounds {
     env: Arc<Env>,
     replica: Arc<Replica>,
     store: Store,
+    log: StreamLog,
     inbox: Arc<Inbox>,
     inputs: VecDeque<Input>,
-    listings: mpsc::Receiver<ListingRequest>,
+    requests: Requests,
+    /// For the next round.
+    deletion: Option<DeletionRequest>,
     next_tick: Instant,
 }
 
 impl Rounds {
-    pub(crate) fn new(
+    pub(super) async fn open(
         env: &Arc<Env>,
         replica: &Arc<Replica>,
         id: u64,
-        state: State,
         inbox: Arc<Inbox>,
-        listings: mpsc::Receiver<ListingRequest>,
-    ) -> Rounds {
-        let limits = env.offer().ceilings.mqtt;
-        Rounds {
+        requests: Requests,
+    ) -> Result<Rounds, Failure> {
+        let log = StreamLog::new(replica);
+        let limits = resources::limits(env, replica);
+        let now_ms = now_ms(replica);
+        let open = move || (Store::open(id, &log, limits, now_ms), log);
+        let (store, log) = blocking::spawn(open).await;
+        log.check()?;
+        Ok(Rounds {
             env: env.clone(),
             replica: replica.clone(),
-            store: replicas::blocking::run(true, || Store::new(id, state, limits, now_ms(replica))),
+            store: store.map_err(Failure::Open)?,
+            log,
             inbox,
             inputs: VecDeque::new(),
-            listings,
+            requests,
+            deletion: None,
             next_tick: Instant::now() + TICK,
-        }
+        })
     }
 
-    /// The task ends when the receiver is dropped.
-    pub(crate) fn spawn(self, tasks: &Tasks) -> mpsc::Receiver<Computed> {
+    /// The task ends when the receiver is dropped, or after it has sent a failure.
+    pub(super) fn spawn(self, tasks: &Tasks) -> mpsc::Receiver<Result<Computed, Failure>> {
         let (sender, receiver) = mpsc::channel(1);
         tasks.spawn_as("mqtt_store", async move {
-            tokio::select! {
+            let Err(failure) = tokio::select! {
                 biased;
-                () = sender.closed() => {}
-                _ = self.run(&sender) => {}
-            }
+                () = sender.closed() => return,
+                failed = self.run(&sender) => failed,
+            };
+            sender.send(Err(failure)).await.ok();
         });
         receiver
     }
 
-    async fn run(mut self, rounds: &mpsc::Sender<Computed>) -> Option<Infallible> {
+    async fn run(
+        mut self,
+        rounds: &mpsc::Sender<Result<Computed, Failure>>,
+    ) -> Result<Infallible, Failure> {
         loop {
-            let round = self.finish();
-            let stats = self.store.stats();
-            self.replica.charge_session_store(stats.state_bytes);
             let (sent, congested) = oneshot::channel();
-            rounds.send(Computed { round, stats, sent }).await.ok()?;
+            let computed = self.finish(sent)?;
+            let waits_for_commit = !computed.round.commit.changes.is_empty();
+            (rounds.send(Ok(computed)).await).map_err(|_| Failure::Ended)?;
             // Wait for work before waiting for the commit, so that the commit does not wake an idle store.
             self.until_work().await;
             let congested = tokio::select! {
                 biased;
-                congested = congested => congested.ok()?,
+                congested = congested => congested.map_err(|_| Failure::Ended)?,
                 never = self.prepare() => match never {},
             };
             congested.into_iter().for_each(|edge| self.store.hold(edge));
-        }
-    }
-
-    async fn until_work(&mut self) {
-        // A busy store handles one listing request in each round.
-        if let Ok(request) = self.listings.try_recv() {
-            self.list(request);
-        }
-        while self.inputs.is_empty() && !self.store.has_work() {
-            tokio::select! {
-                biased;
-                () = self.inbox.filled() => return,
-                () = sleep_until(self.next_tick), if !self.store.is_dormant() => return,
-                Some(request) = self.listings.recv() => self.list(request),
+            if !waits_for_commit {
+                task_cpu::yield_now().await;
             }
         }
     }
 
-    fn list(&self, (filter, reply): ListingRequest) {
-        let is_long = self.store.stats().sessions > MANY_SESSIONS;
-        let listing = replicas::blocking::run(is_long, || self.store.list(&filter));
-        reply.send(listing).ok();
+    async fn until_work(&mut self) {
+        // A busy store handles one request of each kind in a round.
+        if let Ok(request) = self.requests.surveys.try_recv() {
+            self.begin_survey(request);
+        }
+        self.deletion = self.requests.deletions.try_recv().ok();
+        while self.inputs.is_empty() && self.deletion.is_none() && !self.store.has_work() {
+            let is_dormant = self.store.is_dormant();
+            tokio::select! {
+                biased;
+                () = self.inbox.filled() => return,
+                () = sleep_until(self.next_tick), if !is_dormant => return,
+                Some(request) = self.requests.surveys.recv() => self.begin_survey(request),
+                Some(request) = self.requests.deletions.recv() => self.deletion = Some(request),
+            }
+        }
+    }
+
+    fn begin_survey(&self, (filter, reply): SurveyRequest) {
+        reply.send(self.store.survey(&filter)).ok();
     }
 
     /// Computes the next round while the last one is committed and sent.
@@ -120,51 +146,42 @@ impl Rounds {
                 self.inbox.filled().await;
             }
             // Yield, because the tasks that commit the round may be queued behind this one.
-            tokio::task::yield_now().await;
+            task_cpu::yield_now().await;
             self.take_inputs();
-            self.store.prepare(&mut self.inputs, now_ms(&self.replica));
+            (self.store).prepare(&self.log, &mut self.inputs, now_ms(&self.replica));
+            if !self.inputs.is_empty() {
+                break;
+            }
         }
         std::future::pending().await
     }
 
-    fn finish(&mut self) -> Round {
+    /// Ends the round. The last one must have been applied.
+    fn finish(&mut self, sent: oneshot::Sender<Vec<u64>>) -> Result<Computed, Failure> {
         self.take_inputs();
         if Instant::now() >= self.next_tick {
             self.next_tick = Instant::now() + TICK;
             self.store.tick();
         }
-        let share = self.replica.memory_share();
-        let account_bytes = share
-            .state_quota()
-            .unwrap_or(u64::MAX)
-            .min(share.pool().limit());
-        let mut limits = self.env.offer().ceilings.mqtt;
-        limits.max_state_bytes = limits.max_state_bytes.min(account_bytes as usize / 2);
-        self.store.set_limits(limits, self.resources());
-        self.store.run(&mut self.inputs, now_ms(&self.replica))
-    }
-
-    fn resources(&self) -> Resources {
-        let (quotas, (pressure, _)) = (self.replica.quotas(), self.replica.memory_pressure());
-        let left = || {
-            let of_account = quotas.account_left().unwrap_or(i64::MAX);
-            of_account.min(quotas.server.left().unwrap_or(i64::MAX))
-        };
-        let (storage_bytes, journal_bytes) = match left() {
-            _ if self.replica.is_full() => (i64::MIN, 0),
-            i64::MAX => (i64::MAX, 0),
-            // The store counts its superseded records, so that it removes them sooner when storage is short.
-            _ => self.replica.read(|it| {
-                let (bytes, charged) = (it.store().bytes(), self.replica.charged_bytes(it));
-                (left() - (bytes - charged) as i64, bytes as usize)
-            }),
-        };
-        Resources {
-            memory_bytes: self.replica.session_store_limit() as usize,
-            storage_bytes,
-            journal_bytes,
-            is_overdrawn: pressure == Pressure::Critical,
+        let limits = resources::limits(&self.env, &self.replica);
+        let available = resources::available(&self.env, &self.replica, &limits);
+        self.store.set_limits(limits, available);
+        let deletion = (self.deletion.take())
+            .map(|(client_id, reply)| (reply, self.store.delete(&self.log, &client_id)));
+        let round = (self.store).run(&self.log, &mut self.inputs, now_ms(&self.replica));
+        // This comes first, because a failed read can look like a violation.
+        self.log.check()?;
+        if let Some(rule) = round.violation {
+            return Err(Failure::Invariant(rule));
         }
+        let stats = self.store.stats();
+        self.replica.charge_session_store(stats.state_bytes);
+        Ok(Computed {
+            round,
+            stats,
+            deletion,
+            sent,
+        })
     }
 
     fn take_inputs(&mut self) {
@@ -172,8 +189,4 @@ impl Rounds {
             self.store.count_refused(self.inbox.take(&mut self.inputs));
         }
     }
-}
-
-fn now_ms(replica: &Replica) -> u64 {
-    (replica.now_ns() / 1_000_000) as u64
 }

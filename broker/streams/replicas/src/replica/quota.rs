@@ -52,6 +52,8 @@ pub struct Share {
     pub server: Arc<Quota>,
     /// How many times each byte counts towards the account's quota.
     pub replicas: u64,
+    /// The account's whole quota, counting every replica; `None` if there is no limit.
+    pub account_limit: Option<i64>,
     /// Why the account may store nothing: it no longer has JetStream, or has no tier for this replica count.
     pub prohibition: Option<ApiError>,
 }

@@ -146,6 +146,13 @@ pub(super) async fn is_lost_elsewhere(replica: &Replica, seq: u64) -> bool {
     true
 }
 
+/// Gives up a corrupt message if no other replica has it either.
+pub async fn give_up_if_lost(replica: &Replica, seq: u64) {
+    if is_lost_elsewhere(replica, seq).await {
+        replica.read(|machine| machine.store().give_up(seq));
+    }
+}
+
 /// Durably repairs a corrupt message, in a replica that has not joined its group yet. Returns false if no other replica
 /// has the message any more.
 ///
