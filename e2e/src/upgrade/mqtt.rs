@@ -1,6 +1,6 @@
 //! MQTT state of an old release: sessions, messages in every stage of their QoS flows, retained messages and a delayed will.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::try_api;
 use crate::mqtt::Version::{V5, V311};
@@ -9,6 +9,7 @@ use crate::mqtt::{Client, Connect, Message, PUBCOMP, PUBREC, PUBREL, Properties,
 use crate::{Setup, free_port, until};
 
 pub const STREAM: &str = "$MQTT_state";
+const JOURNAL: &str = "$MQTT.state";
 /// Each subscribes to the topics below its client identifier.
 const DEVICES: [(Version, &str); 2] = [(V311, "three"), (V5, "five")];
 /// The packet identifiers of a device's deliveries in flight.
@@ -124,6 +125,27 @@ async fn checkpoint(publisher: &mut Client, nats: &async_nats::Client) {
         let info = try_api(nats, &format!("STREAM.INFO.{STREAM}"), &Value::Null).await?;
         let is_purged = info["state"]["first_seq"].as_u64() > Some(1);
         is_purged.then_some(()).ok_or(info.to_string())
+    })
+    .await;
+}
+
+/// Whether the stream has a journal, and whether it has records.
+pub async fn contents(nats: &async_nats::Client) -> Result<(bool, bool), String> {
+    let request = json!({"subjects_filter": ">"});
+    let info = try_api(nats, &format!("STREAM.INFO.{STREAM}"), &request).await?;
+    let subjects = &info["state"]["subjects"];
+    let has_journal = subjects.get(JOURNAL).is_some();
+    let count = subjects.as_object().map_or(0, |it| it.len());
+    Ok((has_journal, count > usize::from(has_journal)))
+}
+
+/// Waits until records have replaced the journal.
+pub async fn is_migrated(nats: &async_nats::Client) {
+    until("the MQTT sessions are migrated", async || {
+        match contents(nats).await? {
+            (false, true) => Ok(()),
+            other => Err(format!("journal and records: {other:?}")),
+        }
     })
     .await;
 }

@@ -1,6 +1,8 @@
 //! QoS 2 from one device to another, as packets through the codec, the connection machine and the link, while the brokers with
 //! their session store suffer every fault. On odd seeds, the acknowledgements also wait for a stream.
 
+mod upgrade;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +20,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use sim::broker::ACCOUNT;
 use sim::client::Client;
-use sim::cluster::Engines;
+use sim::cluster::{Cluster, Engines};
 use sim::fault;
 use sim::nemesis;
 use sim::plan::Plan;
@@ -137,18 +139,26 @@ trait Device {
     fn is_finished(&self) -> bool;
 }
 
-/// Connects the device again and again, until it has finished.
-async fn run<D: Device>(device: &mut D, client: &mut Client, engines: &Engines) {
+/// Connects the device again and again, until it has finished. Returns how often it was accepted.
+async fn run<D: Device>(device: &mut D, client: &mut Client, engines: &Engines) -> usize {
+    let mut accepted = 0;
     let mut edge = u64::from(D::ID[0]) << 32;
     while !device.is_finished() {
         // Far apart, as random ids are: a ticket is this id plus the number of a request.
         edge += 1 << 20;
         client.turn_away();
-        connect(device, client, engines, edge).await;
+        connect(device, client, engines, edge, &mut accepted).await;
     }
+    accepted
 }
 
-async fn connect<D: Device>(device: &mut D, client: &mut Client, engines: &Engines, id: u64) {
+async fn connect<D: Device>(
+    device: &mut D,
+    client: &mut Client,
+    engines: &Engines,
+    id: u64,
+    accepted: &mut usize,
+) {
     let Some(broker) = client.broker() else {
         return tokio::time::sleep(PACE).await;
     };
@@ -228,6 +238,7 @@ async fn connect<D: Device>(device: &mut D, client: &mut Client, engines: &Engin
         while let [kind, length, more @ ..] = rest {
             let (body, more) = more.split_at(usize::from(*length));
             (heard, is_connected, rest) = (Instant::now(), true, more);
+            *accepted += usize::from(*kind == CONNACK);
             device.take(*kind, body, &mut input);
         }
         if is_connected {
@@ -356,71 +367,85 @@ fn faults() -> Vec<(fault::Fault, u64)> {
         .collect()
 }
 
+fn seeds() -> std::ops::Range<u64> {
+    let number = |name| std::env::var(name).ok().and_then(|it| it.parse().ok());
+    let first: u64 = number("SIM_FIRST").unwrap_or(1);
+    first..first + number("SIM_SEEDS").unwrap_or(50).div_ceil(5)
+}
+
 #[test]
 #[ignore = "needs optimisation: .ci/full test-sim"]
 fn qos_2_is_delivered_exactly_once_whatever_fails() {
-    let number = |name| std::env::var(name).ok().and_then(|it| it.parse().ok());
-    let first: u64 = number("SIM_FIRST").unwrap_or(1);
     const CRASH_WITH_HUNG_DISK: u64 = 194_158_475;
-    let seeds = first..first + number("SIM_SEEDS").unwrap_or(50).div_ceil(5);
-    for seed in seeds.chain([CRASH_WITH_HUNG_DISK]) {
+    for seed in seeds().chain([CRASH_WITH_HUNG_DISK]) {
         eprintln!("seed {seed}");
         play_plan(&Plan::new(seed), async |cluster| {
-            cluster.heal().await;
-            let config =
-                json!({"name": "$MQTT_state", "subjects": ["$MQTT.state"], "num_replicas": 3});
-            let mut admin = client(cluster, "admin");
-            until_ready(cluster).await;
-            perform(&mut admin, "STREAM.CREATE.$MQTT_state", &config).await;
-            let is_captured = seed % 2 == 1;
-            if is_captured {
-                let config = json!({"name": "T", "subjects": ["t"], "num_replicas": 3, "duplicate_window": DUPLICATE_WINDOW_NS});
-                perform(&mut admin, "STREAM.CREATE.T", &config).await;
-            }
-            let engines = cluster.engines();
-            let mut reader = Reader {
-                is_subscribed: watch::Sender::new(false),
-                unreleased: BTreeSet::new(),
-                received: Vec::new(),
-            };
-            let mut writer = Writer {
-                last: 0,
-                next_at: Instant::now(),
-                in_flight: BTreeMap::new(),
-            };
-            let mut is_subscribed = reader.is_subscribed.subscribe();
-            let (mut reading, mut writing) = (client(cluster, "r"), client(cluster, "w"));
-            let write = async {
-                is_subscribed.wait_for(|it| *it).await.unwrap();
-                run(&mut writer, &mut writing, &engines).await;
-            };
-            let rage = async {
+            let rage = async |cluster: &mut Cluster| {
                 nemesis::rage(cluster, &faults(), seed, RAGING).await;
-                // An injected sync failure may strike late, and its broker must be restarted.
-                for _ in 0..120 {
-                    cluster.heal().await;
-                    tokio::time::sleep(Duration::from_secs(1)).await;
-                }
             };
-            let exchange =
-                async { tokio::join!(biased; run(&mut reader, &mut reading, &engines), write) };
-            let is_finished = tokio::select! {
-                biased;
-                _ = exchange => true,
-                () = rage => false,
-            };
-            assert_eq!(reader.received, Vec::from_iter(1..=MESSAGES));
-            assert!(is_finished, "an exchange was left unfinished");
-            if is_captured {
-                // Losing power also clears a sync failure that has not struck yet.
-                for node in cluster.nodes() {
-                    cluster.crash(node).await;
-                }
-                cluster.heal().await;
-                until_ready(cluster).await;
-                until_serving(cluster, "T").await;
-                assert_eq!(stored(&mut admin).await, Vec::from_iter(1..=MESSAGES));
-            }
+            exchange(cluster, seed % 2 == 1, rage).await;
         });
     }
+}
+
+/// Starts the brokers, and checks that every message arrives once while `disturb` runs. Returns how many connections the
+/// brokers have accepted.
+async fn exchange(
+    cluster: &mut Cluster,
+    is_captured: bool,
+    disturb: impl AsyncFnOnce(&mut Cluster),
+) -> usize {
+    cluster.heal().await;
+    let config = json!({"name": "$MQTT_state", "subjects": ["$MQTT.state"], "num_replicas": 3});
+    let mut admin = client(cluster, "admin");
+    until_ready(cluster).await;
+    perform(&mut admin, "STREAM.CREATE.$MQTT_state", &config).await;
+    if is_captured {
+        let config = json!({"name": "T", "subjects": ["t"], "num_replicas": 3, "duplicate_window": DUPLICATE_WINDOW_NS});
+        perform(&mut admin, "STREAM.CREATE.T", &config).await;
+    }
+    let engines = cluster.engines();
+    let mut reader = Reader {
+        is_subscribed: watch::Sender::new(false),
+        unreleased: BTreeSet::new(),
+        received: Vec::new(),
+    };
+    let mut writer = Writer {
+        last: 0,
+        next_at: Instant::now(),
+        in_flight: BTreeMap::new(),
+    };
+    let mut is_subscribed = reader.is_subscribed.subscribe();
+    let (mut reading, mut writing) = (client(cluster, "r"), client(cluster, "w"));
+    let write = async {
+        is_subscribed.wait_for(|it| *it).await.unwrap();
+        run(&mut writer, &mut writing, &engines).await
+    };
+    let rage = async {
+        disturb(cluster).await;
+        // An injected sync failure may strike late, and its broker must be restarted.
+        for _ in 0..120 {
+            cluster.heal().await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    };
+    let exchange = async { tokio::join!(biased; run(&mut reader, &mut reading, &engines), write) };
+    let connections = tokio::select! {
+        biased;
+        (of_reader, of_writer) = exchange => Some(of_reader + of_writer),
+        () = rage => None,
+    };
+    assert_eq!(reader.received, Vec::from_iter(1..=MESSAGES));
+    let connections = connections.expect("an exchange was left unfinished");
+    if is_captured {
+        // Losing power also clears a sync failure that has not struck yet.
+        for node in cluster.nodes() {
+            cluster.crash(node).await;
+        }
+        cluster.heal().await;
+        until_ready(cluster).await;
+        until_serving(cluster, "T").await;
+        assert_eq!(stored(&mut admin).await, Vec::from_iter(1..=MESSAGES));
+    }
+    connections
 }

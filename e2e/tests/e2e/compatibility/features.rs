@@ -62,9 +62,44 @@ async fn mqtt() {
             let mut setups = fixture::setups("mqtt", dir.path());
             let ports = upgrade::mqtt::listen(&mut setups);
             let cluster = open(setups, &dir).await;
-            move_leader(&cluster.client().await, upgrade::mqtt::STREAM, leader).await;
+            let client = cluster.client().await;
+            move_leader(&client, upgrade::mqtt::STREAM, leader).await;
+            upgrade::mqtt::is_migrated(&client).await;
             upgrade::mqtt::resume(ports[1]).await;
         }
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn migrated_mqtt_sessions_survive_the_kill_of_all_brokers() {
+    for (_, dir) in of_each_release("mqtt") {
+        let mut setups = fixture::setups("mqtt", dir.path());
+        let ports = upgrade::mqtt::listen(&mut setups);
+        let mut cluster = open(setups, &dir).await;
+        upgrade::mqtt::is_migrated(&cluster.client().await).await;
+        let mut setups = Vec::new();
+        for broker in &mut cluster.brokers {
+            setups.push(broker.take().unwrap().kill().await);
+        }
+        let _cluster = open(setups, &dir).await;
+        upgrade::mqtt::resume(ports[1]).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn mqtt_keeps_its_journal_while_a_rollback_is_possible() {
+    for (_, dir) in of_each_release("mqtt") {
+        let mut setups = fixture::setups("mqtt", dir.path());
+        for setup in &mut setups {
+            setup.set_jetstream_options("max_feature_level: 5");
+        }
+        let ports = upgrade::mqtt::listen(&mut setups);
+        let cluster = Cluster::start_with(setups).await;
+        upgrade::mqtt::resume(ports[1]).await;
+        let contents = upgrade::mqtt::contents(&cluster.client().await).await;
+        assert_eq!(contents, Ok((true, false)));
     }
 }
 
@@ -78,6 +113,7 @@ async fn mqtt_capture() {
             let cluster = open(setups, &dir).await;
             let client = cluster.client().await;
             move_leader(&client, upgrade::mqtt::STREAM, leader).await;
+            upgrade::mqtt::is_migrated(&client).await;
             upgrade::mqtt_capture::resume(ports[1], &client).await;
         }
     }
@@ -218,7 +254,8 @@ async fn mqtt_record_in_pieces() {
     for (_, dir) in of_each_release("mqtt-pieces") {
         let mut setups = fixture::setups("mqtt-pieces", dir.path());
         let ports = upgrade::mqtt::listen(&mut setups);
-        let _cluster = open(setups, &dir).await;
+        let cluster = open(setups, &dir).await;
+        upgrade::mqtt::is_migrated(&cluster.client().await).await;
         upgrade::mqtt_pieces::resume(ports[0]).await;
     }
 }
