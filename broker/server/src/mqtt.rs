@@ -38,6 +38,7 @@ pub fn hub_options(
         tls: tls.transpose().context("mqtt tls")?,
         own_domain: options.jetstream.domain.clone().unwrap_or_default(),
         account_domains: options.default_jetstream_domain.clone(),
+        has_jetstream: options.jetstream.enabled,
     }))
 }
 

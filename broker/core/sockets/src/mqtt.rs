@@ -76,9 +76,15 @@ impl Mqtt {
         })
     }
 
-    /// Provides the streams for `wait_for_streams`, once.
+    /// Provides the streams that may capture publishes, once.
     pub fn attach_streams(&self, streams: Arc<dyn Streams>) {
         self.streams.set(streams).ok();
+    }
+
+    /// The streams that acknowledgements wait for. A server without JetStream knows none.
+    fn local_streams(&self) -> Option<Arc<dyn Streams>> {
+        let has_jetstream = self.options.load().as_ref()?.has_jetstream;
+        self.streams.get().filter(|_| has_jetstream).cloned()
     }
 
     /// Closes all MQTT connections for a shutdown. Resolves when their stores have committed that, and with it their wills.

@@ -158,6 +158,8 @@ pub struct MqttOptions {
     /// This server's JetStream domain, even if its JetStream is off; empty for none.
     pub own_domain: String,
     pub account_domains: BTreeMap<String, String>,
+    /// This server is configured to run JetStream, although that may not have started yet.
+    pub has_jetstream: bool,
 }
 
 /// Decides whether a server is admitted, given its certificate chain in DER.

@@ -15,7 +15,7 @@ use mqtt::capture::{Stream, Streams, Unavailable, Verdict, Write};
 use mqtt::connection::{Feed, Host, Limits, Machine, Routed, Settings, Step};
 use mqtt::frame::{account_subject, edge_subject};
 use mqtt::link::{Link, RETRY_MS};
-use mqtt::session::{Event, Filter, Message, NEVER, Request};
+use mqtt::session::{Event, Filter, Message, NEVER, Request, Space};
 use parking_lot::Mutex;
 use serde_json::json;
 use sim::broker::ACCOUNT;
@@ -110,6 +110,9 @@ impl Host for Edge {
     }
     fn is_congested(&self) -> bool {
         false
+    }
+    fn space(&self) -> Option<Space> {
+        self.link.space()
     }
     fn map(&self, _: &[u8]) -> Option<Vec<u8>> {
         None

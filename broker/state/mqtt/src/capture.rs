@@ -1,4 +1,4 @@
-//! The interface between connections and the streams that capture their publishes, for `wait_for_streams`.
+//! The interface between connections and the streams that capture their publishes.
 
 use std::pin::Pin;
 use std::sync::Arc;

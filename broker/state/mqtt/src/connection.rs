@@ -4,20 +4,23 @@
 //! - `connect`: from CONNECT to CONNACK, and the end.
 //! - `publish`: what the device publishes.
 //! - `captured`: publishes whose acknowledgement also waits for a stream.
+//! - `copy`: what NATS subscribers get of a publish.
 //! - `subscribe`: its subscriptions.
+//! - `pending`: what waits for the store.
 //! - `replies`: acknowledgements, which wait for the store and leave in order.
 //! - `outgoing`: messages to the device.
 
 mod captured;
 mod connect;
+mod copy;
 mod outgoing;
+mod pending;
 mod publish;
 mod replies;
 mod subscribe;
 #[cfg(test)]
 mod tests;
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,11 +32,11 @@ pub use outgoing::{Feed, Routed};
 
 use crate::capture::{Stream, Unavailable};
 use crate::packet::{self, Ack, AckKind, Decoded, Error, Packet, Reason, Version, encode};
-use crate::session::{Closure, Event, Filter, Message, Request};
+use crate::session::{Closure, Event, Filter, Message, Request, Space};
 use captured::Captures;
 use outgoing::Format;
+use pending::{Pending, PendingQueue};
 use publish::Buffers;
-use replies::Pending;
 
 /// Reading pauses while a connection waits for this many answers from the store or from streams.
 pub const MAX_UNANSWERED: usize = 1024;
@@ -64,6 +67,8 @@ pub trait Host {
     fn request(&mut self, request: &Request<'_>);
     /// Whether the store is so far behind that no request should be added.
     fn is_congested(&self) -> bool;
+    /// [`Link::space`](crate::link::Link::space), as of the whole frame that brought the last event.
+    fn space(&self) -> Option<Space>;
 
     /// How long a PUBLISH of this size has to wait for a rate limit. If at all, it is offered again next.
     fn delay(&mut self, bytes: usize) -> Option<Duration>;
@@ -194,7 +199,7 @@ pub struct Machine {
     aliases: Vec<Box<[u8]>>,
     /// Sorted by filter.
     feeds: Vec<Arc<Feed>>,
-    pending: VecDeque<Pending>,
+    pending: PendingQueue,
     /// From the first publish that a stream captures.
     captures: Option<Box<Captures>>,
     /// The reason codes so far of the oldest unacknowledged SUBSCRIBE or UNSUBSCRIBE.
@@ -237,7 +242,7 @@ impl Machine {
             store: None,
             aliases: Vec::new(),
             feeds: Vec::new(),
-            pending: VecDeque::new(),
+            pending: PendingQueue::default(),
             captures: None,
             reasons: Vec::new(),
             unanswered_qos0: 0,
@@ -259,7 +264,9 @@ impl Machine {
     pub fn is_paused(&self) -> bool {
         match self.phase {
             Phase::AwaitingConnect | Phase::LoggingIn => false,
-            Phase::Connected => self.pending.len() + self.held_acks() >= MAX_UNANSWERED,
+            Phase::Connected => {
+                self.pending.len() + self.queued() >= MAX_UNANSWERED || self.has_failed_capture()
+            }
             Phase::Attaching | Phase::Detached | Phase::Closed => true,
         }
     }
@@ -325,11 +332,14 @@ impl Machine {
                 self.restore(subscriptions, host);
             }
             (Event::Answer(outcome), _) => self.answer(outcome, host)?,
-            (Event::Written(number, verdict), _) => self.written(number, verdict, host)?,
+            (Event::Written(number, verdict), _) => {
+                self.written(number, verdict);
+                self.proceed(host)?;
+            }
             (Event::Deliver(delivery), Phase::Connected) => self.deliver(&delivery, host),
             (Event::Release(id), _) => self.write_ack(AckKind::PubRel, id, Reason::Success, host),
             (Event::Closed(closure), _) => {
-                self.pending.clear();
+                self.give_up_pending(host);
                 return Err(match closure {
                     Closure::TakenOver => Error::new(
                         Reason::SessionTakenOver,
@@ -377,7 +387,7 @@ impl Machine {
 
     fn needs_store(&self, packet: &Packet<'_>) -> bool {
         match packet {
-            Packet::Publish(publish) => self.is_stored(publish),
+            Packet::Publish(publish) => self.is_stored(publish) || self.holds_messages(),
             Packet::Ack(_) | Packet::Subscribe(_) | Packet::Unsubscribe(_) => true,
             Packet::Connect(_) | Packet::PingReq | Packet::Disconnect(_) | Packet::Auth => false,
         }

@@ -11,8 +11,9 @@ use super::relay::StoreHandle;
 pub(super) struct StreamWriter {
     streams: Arc<dyn Streams>,
     report: Report,
-    /// The last subject since the last flush, and its stream.
-    lookup: Option<(Box<[u8]>, Option<Stream>)>,
+    /// The last subject since the last flush, and its stream. Empty if there was none.
+    subject: Vec<u8>,
+    stream: Option<Stream>,
     writes: Vec<Write>,
 }
 
@@ -21,7 +22,8 @@ impl StreamWriter {
         StreamWriter {
             streams,
             report: store.report(),
-            lookup: None,
+            subject: Vec::new(),
+            stream: None,
             writes: Vec::new(),
         }
     }
@@ -31,16 +33,12 @@ impl StreamWriter {
         account: &str,
         subject: &[u8],
     ) -> Result<Option<Stream>, Unavailable> {
-        if let Some((_, stream)) = self
-            .lookup
-            .as_ref()
-            .filter(|(known, _)| **known == *subject)
-        {
-            return Ok(stream.clone());
+        if self.subject != subject {
+            self.stream = self.streams.capturing(account, subject)?;
+            self.subject.clear();
+            self.subject.extend_from_slice(subject);
         }
-        let stream = self.streams.capturing(account, subject)?;
-        self.lookup = Some((subject.into(), stream.clone()));
-        Ok(stream)
+        Ok(self.stream.clone())
     }
 
     pub fn add(
@@ -62,7 +60,7 @@ impl StreamWriter {
     }
 
     pub fn flush(&mut self, account: &str) {
-        self.lookup = None;
+        self.subject.clear();
         if !self.writes.is_empty() {
             self.streams
                 .write(account, std::mem::take(&mut self.writes));

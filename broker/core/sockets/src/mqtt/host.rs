@@ -6,7 +6,7 @@ use ::mqtt::{
     capture::{Stream, Unavailable},
     connection::{Feed, Host, Routed},
     packet::{Version, encode},
-    session::{self, Filter, Request},
+    session::{self, Filter, Request, Space},
 };
 use bytes::Bytes;
 use rand::distr::{Alphanumeric, SampleString};
@@ -40,7 +40,7 @@ pub(super) struct BrokerHost {
 pub(super) struct Membership {
     pub sender: Sender,
     pub store: StoreHandle,
-    /// Present with `wait_for_streams`.
+    /// Present from the first publish at QoS 1 or 2 for which this server runs JetStream.
     pub writer: Option<Box<StreamWriter>>,
     /// The store is behind a leafnode link, where other users are configured.
     pub is_remote: bool,
@@ -70,6 +70,13 @@ impl BrokerHost {
             && let Some(writer) = &mut membership.writer
         {
             writer.flush(membership.sender.account().name());
+        }
+    }
+
+    /// See [`StoreHandle::set_held_bytes`].
+    pub fn set_held_bytes(&mut self, bytes: usize) {
+        if let Some(membership) = &mut self.membership {
+            membership.store.set_held_bytes(bytes);
         }
     }
 
@@ -142,13 +149,17 @@ impl Host for BrokerHost {
     }
 
     fn capturing_stream(&mut self, subject: &[u8]) -> Result<Option<Stream>, Unavailable> {
-        match &mut self.membership {
-            Some(Membership {
-                writer: Some(writer),
-                sender,
-                ..
-            }) => writer.capturing(sender.account().name(), subject),
-            _ => Ok(None),
+        let Some(membership) = &mut self.membership else {
+            return Ok(None);
+        };
+        if membership.writer.is_none() {
+            let streams = self.mqtt.local_streams();
+            let writer = streams.map(|it| StreamWriter::new(it, &membership.store));
+            membership.writer = writer.map(Box::new);
+        }
+        match &mut membership.writer {
+            Some(writer) => writer.capturing(membership.sender.account().name(), subject),
+            None => Ok(None),
         }
     }
 
@@ -163,6 +174,10 @@ impl Host for BrokerHost {
     fn is_congested(&self) -> bool {
         let membership = self.membership.as_ref();
         membership.is_some_and(|membership| membership.store.is_congested())
+    }
+
+    fn space(&self) -> Option<Space> {
+        self.membership.as_ref()?.store.space()
     }
 
     fn delay(&mut self, bytes: usize) -> Option<Duration> {

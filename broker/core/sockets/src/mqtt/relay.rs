@@ -11,7 +11,7 @@ use mqtt::capture::Report;
 use mqtt::frame::{self, Assembler};
 use mqtt::limits::STREAM;
 use mqtt::link::{Events, Link, RETRY_MS, Requests};
-use mqtt::session::{Event, Request};
+use mqtt::session::{Event, Request, Space};
 use parking_lot::Mutex;
 use routing::Router;
 use routing::account::Account;
@@ -69,6 +69,8 @@ pub(crate) struct StoreHandle {
     mailbox: Arc<Mailbox>,
     /// Present from [`StoreHandle::begin_batch`] to [`StoreHandle::end_batch`].
     batch: Option<Requests>,
+    /// Its part of [`Relay::held_bytes`].
+    held_bytes: usize,
 }
 
 struct Mailbox {
@@ -85,6 +87,10 @@ struct Relay {
     is_congested: AtomicBool,
     /// The size of the publishes that wait for streams.
     write_bytes: AtomicUsize,
+    /// The size of the publishes that connections hold back, including most of those.
+    held_bytes: AtomicUsize,
+    /// Whether the link last reported [`Space::Ample`], which connections read for each captured publish.
+    is_ample: AtomicBool,
     arrivals: Mutex<Arrivals>,
     /// Notified when there are frames to send or to dispatch.
     has_work: Notify,
@@ -174,6 +180,7 @@ impl Relays {
             connection,
             mailbox,
             batch: None,
+            held_bytes: 0,
         }
     }
 }
@@ -215,10 +222,30 @@ impl StoreHandle {
 
     /// Whether the account's connections on this server have too many outstanding requests.
     pub fn is_congested(&self) -> bool {
-        let write_bytes = self.relay.write_bytes.load(Relaxed);
-        self.relay.is_congested.load(Relaxed)
-            || write_bytes >= MAX_WRITE_BYTES
-            || write_bytes >= THROTTLE_WRITE_BYTES && self.mailbox.writes.load(Relaxed) > 0
+        let relay = &self.relay;
+        let waiting = (relay.write_bytes.load(Relaxed)).max(relay.held_bytes.load(Relaxed));
+        let has_waiting = || self.held_bytes > 0 || self.mailbox.writes.load(Relaxed) > 0;
+        relay.is_congested.load(Relaxed)
+            || waiting >= MAX_WRITE_BYTES
+            || waiting >= THROTTLE_WRITE_BYTES && has_waiting()
+    }
+
+    /// See [`Link::space`]. The lock waits for the end of a frame whose first events have been posted already.
+    pub fn space(&self) -> Option<Space> {
+        match self.relay.is_ample.load(Relaxed) {
+            true => Some(Space::Ample),
+            false => self.relay.state.lock().link.space(),
+        }
+    }
+
+    /// Reports the size of the publishes that the connection holds back.
+    pub fn set_held_bytes(&mut self, bytes: usize) {
+        let before = std::mem::replace(&mut self.held_bytes, bytes);
+        if bytes > before {
+            self.relay.held_bytes.fetch_add(bytes - before, Relaxed);
+        } else if bytes < before {
+            self.relay.held_bytes.fetch_sub(before - bytes, Relaxed);
+        }
     }
 
     /// Counts a write to a stream until it is [reported](StoreHandle::report).
@@ -240,6 +267,7 @@ impl StoreHandle {
 
 impl Drop for StoreHandle {
     fn drop(&mut self) {
+        self.set_held_bytes(0);
         // The link ignores this if a disconnect was already sent.
         self.send(&Request::Disconnect {
             publish_will: true,
@@ -302,6 +330,8 @@ impl Relay {
         drop(arrivals);
         for frame in frames {
             (state.link).receive(&frame, self.now_ms(), &mut state.mailboxes.dispatcher());
+            let is_ample = state.link.space() == Some(Space::Ample);
+            self.is_ample.store(is_ample, Relaxed);
         }
     }
 
@@ -356,6 +386,8 @@ fn start(
         }),
         is_congested: AtomicBool::new(false),
         write_bytes: AtomicUsize::new(0),
+        held_bytes: AtomicUsize::new(0),
+        is_ample: AtomicBool::new(false),
         arrivals: Mutex::default(),
         has_work: Notify::new(),
     });

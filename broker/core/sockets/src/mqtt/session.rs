@@ -9,7 +9,6 @@ use std::{
 };
 
 use ::mqtt::{
-    capture::Streams,
     connection::{Credentials, Limits, Machine, Received, Settings, Step},
     packet::{Error, Reason},
     session::{Event, NEVER, QoS},
@@ -24,7 +23,6 @@ use routing::{
 use wire::{CloseReason, ConnectOptions};
 
 use super::{
-    capture::StreamWriter,
     host::{BrokerHost, Membership},
     reasons,
     relay::RelayOptions,
@@ -43,7 +41,7 @@ use routing::snapshot::{ClosedRecord, snapshot};
 const CONGESTION_PAUSE: Duration = Duration::from_millis(5);
 /// Deliveries written in one turn; then the socket must take them first.
 const TURN_BYTES: usize = 256 * 1024;
-/// How long a closed connection waits for the store's responses to its QoS 2 publishes.
+/// How long a closed connection waits for the store and the streams to decide on its publishes.
 const RESPONSES_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Session {
@@ -75,6 +73,7 @@ impl Protocol for Session {
     fn process(&mut self, buf: &[u8]) -> (usize, Next) {
         let before = self.machine.received();
         let (done, step) = (self.host).batch_requests(|host| self.machine.receive(buf, host));
+        self.host.set_held_bytes(self.machine.held_bytes());
         self.flush_counters(before);
         self.update_keep_alive();
         protocol_log::received(&self.host.connection, &buf[..done]);
@@ -166,22 +165,9 @@ impl Protocol for Session {
     fn events(&mut self) -> bool {
         self.collect_events();
         let is_blocked = self.host.connection.is_blocked();
-        let mut remaining = if is_blocked { 0 } else { TURN_BYTES };
-        while let Some(event) = self.backlog.pop_front() {
-            if let Event::Deliver(delivery) = &event {
-                if remaining == 0 {
-                    self.backlog.push_front(event);
-                    break;
-                }
-                remaining = remaining.saturating_sub(delivery.message.size());
-            }
-            self.backlog_bytes -= unwindowed_bytes(&event);
-            if let Err(error) = self.machine.handle(event, &mut self.host) {
-                self.fail(error);
-                break;
-            }
+        if let Err(error) = self.handle_backlog(if is_blocked { 0 } else { TURN_BYTES }) {
+            self.fail(error);
         }
-        self.host.flush_writes();
         let connection = &self.host.connection;
         if self.backlog.is_empty() {
             self.backlog = VecDeque::new();
@@ -292,18 +278,9 @@ impl Session {
         options
     }
 
-    fn streams(&self) -> Option<Arc<dyn Streams>> {
-        self.host
-            .mqtt
-            .streams
-            .get()
-            .filter(|_| self.options.configured.wait_for_streams)
-            .cloned()
-    }
-
     /// A broker that has just started would acknowledge publishes for streams that it does not know yet.
     async fn await_streams(&mut self) -> Result<(), Next> {
-        let Some(streams) = self.streams() else {
+        let Some(streams) = self.host.mqtt.local_streams() else {
             return Ok(());
         };
         let ready =
@@ -362,9 +339,7 @@ impl Session {
             is_remote,
             has_shared: false,
             source: (is_configured && !is_remote).then(|| login.user.as_str().into()),
-            writer: self
-                .streams()
-                .map(|it| Box::new(StreamWriter::new(it, &store))),
+            writer: None,
             store,
             sender: Sender::new(&mqtt.router, account, self.host.connection.clone(), login),
         });
@@ -451,6 +426,26 @@ impl Session {
         }
     }
 
+    /// Handles events until deliveries of `remaining` bytes have been written.
+    fn handle_backlog(&mut self, mut remaining: usize) -> Result<(), Error> {
+        let result = self.host.batch_requests(|host| -> Result<(), Error> {
+            while let Some(event) = self.backlog.pop_front() {
+                if let Event::Deliver(delivery) = &event {
+                    if remaining == 0 {
+                        self.backlog.push_front(event);
+                        break;
+                    }
+                    remaining = remaining.saturating_sub(delivery.message.size());
+                }
+                self.backlog_bytes -= unwindowed_bytes(&event);
+                self.machine.handle(event, host)?;
+            }
+            Ok(())
+        });
+        self.host.set_held_bytes(self.machine.held_bytes());
+        result
+    }
+
     /// See [`Machine::holds_messages`].
     async fn await_responses(mut self) {
         poll_fn(|cx| {
@@ -463,6 +458,7 @@ impl Session {
                 }
             });
             self.host.flush_writes();
+            self.host.set_held_bytes(self.machine.held_bytes());
             match self.machine.holds_messages() {
                 true => Poll::Pending,
                 false => Poll::Ready(()),

@@ -211,10 +211,8 @@ impl Machine {
                 "the session expiry interval was 0 in CONNECT",
             ));
         }
-        host.request(&Request::Disconnect {
-            publish_will: disconnect.reason != Reason::Success,
-            expiry_seconds: expiry.map(|seconds| seconds.min(self.settings.max_expiry_seconds)),
-        });
+        let expiry = expiry.map(|seconds| seconds.min(self.settings.max_expiry_seconds));
+        self.leave(disconnect.reason != Reason::Success, expiry, host);
         self.phase = Phase::Closed;
         Ok(())
     }
@@ -251,11 +249,8 @@ impl Machine {
             }
         }
         if matches!(phase, Phase::Attaching | Phase::Connected | Phase::Detached) {
-            host.request(&Request::Disconnect {
-                // A connection that was never accepted has no will.
-                publish_will: phase != Phase::Attaching,
-                expiry_seconds: None,
-            });
+            // A connection that was never accepted has no will.
+            self.leave(phase != Phase::Attaching, None, host);
         }
         self.phase = Phase::Closed;
     }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 
 use wire::mqtt::{Marks, SOURCE, is_internal};
 
-use super::replies::Pending;
+use super::pending::Pending;
 use super::{Host, Machine};
 use crate::packet::Version;
 use crate::packet::encode::Publish;

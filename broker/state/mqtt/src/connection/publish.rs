@@ -2,12 +2,12 @@
 
 use std::cell::Cell;
 
-use bytes::Bytes;
 use wire::headers::Builder;
 use wire::mqtt::SOURCE;
 
-use super::captured::{UNAVAILABLE, Undecided};
-use super::replies::Pending;
+use super::captured::{Queued, UNAVAILABLE, to_owned};
+use super::copy::NatsCopy;
+use super::pending::Pending;
 use super::{Host, Machine, RECEIVE_MAXIMUM, Routed, TOPIC_ALIAS_MAXIMUM};
 use crate::packet::{AckKind, Error, MessageProperties, Publish, Reason, Version};
 use crate::session::{Message, QoS, Request};
@@ -45,23 +45,13 @@ impl Buffers {
     }
 }
 
-/// What NATS subscribers get of a stored message.
-pub(super) struct NatsCopy {
-    subject: Box<[u8]>,
-    reply: Box<[u8]>,
-    header_len: usize,
-    body: Vec<u8>,
-}
-
-impl NatsCopy {
-    pub fn routed(&self) -> Routed<'_> {
-        Routed {
-            subject: &self.subject,
-            reply: &self.reply,
-            header_len: self.header_len,
-            body: &self.body,
-        }
-    }
+/// Whether a stream has a publish that goes to the store.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Capture {
+    None,
+    /// A stream captures it, and the store is one of feature level 5, which may still refuse it.
+    Unadmitted,
+    Admitted,
 }
 
 impl Machine {
@@ -183,19 +173,20 @@ impl Machine {
 
     /// 3.1.1 has no negative acknowledgement. Like nats-server, this acknowledges rather than have the client retry forever.
     fn refuse(&mut self, publish: &Publish<'_>, host: &mut impl Host) {
-        let kind = match publish.qos {
+        match publish.qos {
             QoS::AtMostOnce => return,
-            QoS::AtLeastOnce => AckKind::PubAck,
+            QoS::AtLeastOnce => {}
             QoS::ExactlyOnce => {
                 self.unreleased.remove(&publish.packet_id);
-                AckKind::PubRec
             }
-        };
-        self.reply(Pending::Forbidden(kind, publish.packet_id), host);
+        }
+        let kind = ack_kind(publish.qos);
+        let ack = Pending::Ack(kind, publish.packet_id, Reason::NotAuthorized);
+        self.reply_to_publish(ack, host);
     }
 
     fn route_plain(
-        &self,
+        &mut self,
         publish: &Publish<'_>,
         buffers: &mut Buffers,
         host: &mut impl Host,
@@ -204,6 +195,12 @@ impl Machine {
         let header_len = buffers.body.len();
         if header_len + publish.payload.len() > self.limits.max_payload {
             return Err(TOO_LARGE);
+        }
+        if self.holds_messages() {
+            let headers = buffers.body.clone();
+            let copy = NatsCopy::new(&buffers.subject, &buffers.reply, headers, publish.payload);
+            self.reply_to_publish(Pending::Copy(copy), host);
+            return Ok(());
         }
         buffers.body.extend_from_slice(publish.payload);
         host.publish(&Routed {
@@ -238,43 +235,56 @@ impl Machine {
                 .capturing_stream(message.subject)
                 .map_err(|_| UNAVAILABLE)?,
         };
-        let marked = stream
-            .as_ref()
-            .map(|it| it.mark(message.subject, message.headers));
-        let captured = stream.map(|it| (it, message.map(|part| Bytes::copy_from_slice(part))));
-        let message = Message {
-            headers: marked.as_deref().unwrap_or(message.headers),
-            ..message
-        };
-        // With the mark, because a nats-server closes a link that carries more.
+        let packet_id = publish.packet_id;
+        if let Some(stream) = stream {
+            let marked = stream.mark(message.subject, message.headers);
+            let copy = Message {
+                headers: &marked[..],
+                ..message
+            };
+            // With the mark, because a nats-server closes a link that carries more.
+            if !self.fits_stamped(&copy) {
+                return Err(TOO_LARGE);
+            }
+            self.capture(stream, &message, &marked, packet_id, host);
+            return Ok(());
+        }
         if !self.fits_stamped(&message) {
             return Err(TOO_LARGE);
         }
-        let packet_id = publish.packet_id;
-        let pending = match publish.qos {
-            QoS::AtMostOnce => {
-                self.unanswered_qos0 += 1;
-                self.route_copy(&message, host);
-                Pending::AtMostOnce
+        if publish.qos == QoS::AtMostOnce {
+            self.unanswered_qos0 += 1;
+            self.route_in_turn(&message, host);
+        }
+        match self.is_capturing() {
+            true => {
+                let (owned, _) = to_owned(&message, &[]);
+                self.enqueue(Queued::Uncaptured(owned, packet_id), host);
             }
-            QoS::AtLeastOnce => Pending::AtLeastOnce {
-                packet_id,
-                is_routed: self.route_copy(&message, host) || captured.is_some(),
-                write: captured.map(|(stream, message)| self.begin_write(stream, message, host)),
-            },
-            // Only the store knows whether it is a duplicate.
-            QoS::ExactlyOnce => {
-                let copy = self.hold(&message);
-                Pending::ExactlyOnce(packet_id, Box::new(Undecided { copy, captured }))
-            }
-        };
-        let headers = with_source(message.headers, publish.retain, host);
-        let message = Message {
-            headers: headers.as_deref().unwrap_or(message.headers),
-            ..message
-        };
-        self.ask(&Request::Publish { message, packet_id }, pending, host);
+            false => self.submit(&message, packet_id, Capture::None, host),
+        }
         Ok(())
+    }
+
+    /// Hands a publish to the store.
+    pub(super) fn submit(
+        &mut self,
+        message: &Message<&[u8]>,
+        packet_id: u16,
+        capture: Capture,
+        host: &mut impl Host,
+    ) {
+        request_publish(message, packet_id, capture, host);
+        let pending = match message.qos {
+            QoS::AtMostOnce => Pending::AtMostOnce,
+            qos => Pending::Publish {
+                kind: ack_kind(qos),
+                packet_id,
+                is_captured: capture != Capture::None,
+                copy: self.copy_of(message),
+            },
+        };
+        self.pending.push(pending);
     }
 
     /// A Sparkplug birth message is also retained as a certificate, on the server's authority.
@@ -301,7 +311,7 @@ impl Machine {
                 Pending::Nothing,
                 host,
             );
-            self.route_copy(&message, host);
+            self.route_in_turn(&message, host);
         }
     }
 
@@ -309,34 +319,47 @@ impl Machine {
         message.headers.len() + STAMP_BYTES + message.payload.len() <= self.limits.max_payload
     }
 
-    fn route_copy(&self, message: &Message<&[u8]>, host: &mut impl Host) -> bool {
-        let (header_len, body) = self.stamped(message);
-        host.publish(&Routed {
-            subject: message.subject,
-            reply: message.reply,
-            header_len,
-            body: &body,
-        })
-    }
-
-    fn hold(&self, message: &Message<&[u8]>) -> NatsCopy {
-        let (header_len, body) = self.stamped(message);
-        NatsCopy {
-            subject: message.subject.into(),
-            reply: message.reply.into(),
-            header_len,
-            body,
+    /// Routes the copy of a stored QoS 0 message. The device learns of no refusal, so it does not wait for the store.
+    fn route_in_turn(&mut self, message: &Message<&[u8]>, host: &mut impl Host) {
+        let copy = self.copy_of(message);
+        if self.holds_messages() {
+            self.reply_to_publish(Pending::Copy(copy), host);
+        } else {
+            host.publish(&copy.routed());
         }
     }
 
-    /// The length of the stamped header block, and that block with the payload.
-    fn stamped(&self, message: &Message<&[u8]>) -> (usize, Vec<u8>) {
+    /// The copy of a stored message, stamped so that the store does not take it a second time.
+    pub(super) fn copy_of(&self, message: &Message<&[u8]>) -> NatsCopy {
         let store = self.store.as_ref().expect("packets are read after CONNACK");
-        let mut body = store.stamp(message.subject, message.headers);
-        let header_len = body.len();
-        body.extend_from_slice(message.payload);
-        (header_len, body)
+        let headers = store.stamp(message.subject, message.headers);
+        NatsCopy::new(message.subject, message.reply, headers, message.payload)
     }
+}
+
+/// The packet that acknowledges a publish at QoS 1 or 2.
+pub(super) fn ack_kind(qos: QoS) -> AckKind {
+    match qos {
+        QoS::ExactlyOnce => AckKind::PubRec,
+        QoS::AtMostOnce | QoS::AtLeastOnce => AckKind::PubAck,
+    }
+}
+
+pub(super) fn request_publish(
+    message: &Message<&[u8]>,
+    packet_id: u16,
+    capture: Capture,
+    host: &mut impl Host,
+) {
+    let headers = with_source(message.headers, message.retain, host);
+    let message = Message {
+        headers: headers.as_deref().unwrap_or(message.headers),
+        ..*message
+    };
+    host.request(&match capture {
+        Capture::Admitted => Request::PublishAdmitted { message, packet_id },
+        Capture::None | Capture::Unadmitted => Request::Publish { message, packet_id },
+    });
 }
 
 /// The headers for the store's copy of a retained message, if they can name the user who published it.

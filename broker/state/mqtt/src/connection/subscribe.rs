@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::replies::Pending;
+use super::pending::Pending;
 use super::{Feed, Host, MAX_FILTERS, Machine};
 use crate::packet::{Error, Reason, Subscribe, Subscription, Unsubscribe};
 use crate::session::{Filter, QoS, Request, SubscriptionOptions};

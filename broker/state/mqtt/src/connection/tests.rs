@@ -1,5 +1,7 @@
 //! The machine against a recording host, for what a real store does only under load or failure.
 
+mod captured;
+
 use bytes::Bytes;
 
 use super::*;
@@ -13,10 +15,11 @@ use Version::{V5, V311};
 struct Recorder {
     denied: &'static str,
     is_congested: bool,
+    space: Option<Space>,
     written: Vec<u8>,
     requests: Vec<String>,
     routed: Vec<String>,
-    /// The header blocks of the messages for the stream, which captures `kept`.
+    /// The header blocks of the messages for the stream, which captures what begins with `kept`.
     captured: Vec<String>,
     feeds: Vec<Arc<Feed>>,
 }
@@ -40,7 +43,7 @@ impl Host for Recorder {
         if subject == b"unknown" {
             return Err(Unavailable);
         }
-        Ok((subject == b"kept").then(|| Stream {
+        Ok(subject.starts_with(b"kept").then(|| Stream {
             name: "S".into(),
             group: 1,
             created_ns: 1,
@@ -79,6 +82,10 @@ impl Host for Recorder {
                 format!("Decline({packet_id})")
             }
             Request::Publish { message, .. } => format!("Publish {}", text(message.subject)),
+            Request::PublishAdmitted { message, .. } => {
+                format!("PublishAdmitted {}", text(message.subject))
+            }
+            Request::Admit { subject, .. } => format!("Admit {}", text(subject)),
             Request::Subscribe { filter, .. } => format!("Subscribe {}", text(&filter.subject)),
             Request::Unsubscribe(filter) => format!("Unsubscribe {}", text(&filter.subject)),
             Request::Disconnect { publish_will, .. } => format!("Disconnect will={publish_will}"),
@@ -88,6 +95,10 @@ impl Host for Recorder {
 
     fn is_congested(&self) -> bool {
         self.is_congested
+    }
+
+    fn space(&self) -> Option<Space> {
+        self.space
     }
 
     fn map(&self, _: &[u8]) -> Option<Vec<u8>> {
@@ -341,7 +352,7 @@ fn what_the_store_did_not_take_is_never_acknowledged_in_311() {
         assert_eq!(result.is_err(), outcome == Outcome::QuotaExceeded);
         device.answer(outcome);
         assert!(device.written().is_empty() && device.machine.is_paused());
-        assert_eq!(device.host.routed, ["a"]);
+        assert!(device.host.routed.is_empty());
     }
 }
 
@@ -501,28 +512,6 @@ fn a_birth_message_follows_the_previous_will_through_the_store() {
     device.publish(0, "other", 0);
     device.publish(0, "will", 0);
     assert_eq!(device.requests(), ["Publish will"]);
-}
-
-#[test]
-fn acknowledgements_wait_for_the_stream_and_keep_their_order() {
-    for failure in [Verdict::Refused, Verdict::Unknown] {
-        let mut device = Device::connected(V311, &[]);
-        for (id, topic) in (1..).zip(["kept", "other", "secret", "kept", "kept"]) {
-            device.publish(1, topic, id);
-        }
-        device.event(Event::Written(3, Verdict::Committed));
-        (0..4).for_each(|_| device.answer(Outcome::Done));
-        assert!(device.written().is_empty());
-        device.event(Event::Written(1, Verdict::Committed));
-        assert_eq!(
-            device.written(),
-            [1, 2, 3].map(|id| [0x40, 2, 0, id]).concat()
-        );
-        let result = device
-            .machine
-            .handle(Event::Written(2, failure), &mut device.host);
-        assert!(result.is_err() && device.written().is_empty());
-    }
 }
 
 #[test]

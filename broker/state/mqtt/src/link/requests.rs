@@ -32,10 +32,14 @@ impl Requests {
     /// False if the request has to be [sent](super::Link::send) on its own, after this batch.
     pub fn add(&mut self, request: &Request<'_>) -> bool {
         let size = match request {
-            Request::Publish { message, .. } => message.size(),
+            Request::Publish { message, .. } | Request::PublishAdmitted { message, .. } => {
+                message.size()
+            }
+            Request::Admit { subject, .. } => subject.len(),
             Request::Release(_)
             | Request::Received(_)
             | Request::Settle(_)
+            | Request::Withhold(_)
             | Request::Committed(..) => 0,
             _ => return false,
         };
