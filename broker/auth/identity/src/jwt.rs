@@ -37,7 +37,9 @@ pub use callout::{
 pub use exchange::{Activation, Export, ExportKind, Import, Sampling, ServiceLatency};
 pub use generic::Generic;
 pub use operator::Operator;
-pub use user::{Permission, ResponsePermission, TimeRange, User, UserLimits};
+pub use user::{
+    Permission, ResponsePermission, TimeRange, User, UserLimits, namespace_of, namespace_tag,
+};
 
 /// The value of a limit that does not limit.
 pub const NO_LIMIT: i64 = -1;

@@ -30,4 +30,7 @@ pub use budget::Rates;
 pub use creds::Creds;
 pub use distinguished::DistinguishedName;
 pub use login::{CalloutGrant, Limits, Login, TokenGrant};
-pub use permissions::{MalformedDeny, PermissionRules, Permissions, ResponseRules, SubjectRules};
+pub use permissions::{
+    CLIENT_ID, MalformedDeny, PermissionRules, Permissions, ResponseRules, SubjectRules,
+    UnfitClientId,
+};

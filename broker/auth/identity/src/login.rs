@@ -1,5 +1,7 @@
 //! The outcome of authentication.
 
+mod identity;
+
 use std::sync::Arc;
 
 use budget::Rates;
@@ -17,6 +19,8 @@ pub struct Login {
     /// What monitoring shows as the user: the name, or the public key. Empty without
     /// authentication.
     pub user: String,
+    /// The client is no particular user: it presented nothing that was checked, or the token that all clients share.
+    pub is_anonymous: bool,
     pub permissions: Permissions,
     pub limits: Limits,
     /// Unix time in seconds at which the connection must end.
@@ -70,6 +74,8 @@ pub struct TokenGrant {
     pub(crate) issuer_hash: u64,
     pub(crate) account: String,
     pub(crate) user: String,
+    /// The tokens of several subjects may select that user.
+    pub(crate) is_shared: bool,
     pub(crate) logged_in_at_s: i64,
     /// A random offset, so that sessions do not expire together.
     pub(crate) jitter: u64,
@@ -130,6 +136,7 @@ impl Login {
         Login {
             account: account.to_owned(),
             user: user.to_owned(),
+            is_anonymous: user.is_empty(),
             permissions: Permissions::default(),
             limits: Limits::default(),
             expires_at_s: None,

@@ -1,10 +1,13 @@
 //! What a connection may publish, subscribe to and receive.
 
+mod client_id;
+
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use subject::Sublist;
 
+pub use self::client_id::{CLIENT_ID, UnfitClientId};
 use crate::inboxes;
 
 /// Subjects that are allowed and denied. A deny beats an allow.

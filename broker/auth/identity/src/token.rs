@@ -267,12 +267,23 @@ impl Selector {
         };
         self.issuer == token.issuer && !self.claims.is_empty() && self.claims.iter().all(has_claim)
     }
+
+    /// Whether it matches the tokens of only one subject.
+    pub(crate) fn names_subject(&self) -> bool {
+        let mut names = self.claims.iter().map(|(name, _)| name.as_str());
+        names.any(|name| matches!(name, "sub" | "/sub"))
+    }
 }
 
 impl Verified {
+    /// The `sub` claim; empty if there is none.
+    pub(crate) fn full_subject(&self) -> &str {
+        self.claims["sub"].as_str().unwrap_or_default()
+    }
+
     /// The `sub` claim, for errors.
     pub(crate) fn subject(&self) -> String {
-        shown(self.claims["sub"].as_str().unwrap_or_default())
+        shown(self.full_subject())
     }
 }
 

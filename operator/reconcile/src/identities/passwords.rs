@@ -132,6 +132,7 @@ impl PasswordList {
 fn entry(token: &UserClaims, selector: Option<&Selector>) -> PasswordUser {
     PasswordUser {
         name: token.name.clone(),
+        namespace: identity::jwt::namespace_of(&token.tags).map(str::to_owned),
         issued_at_s: token.issued_at_s,
         expires_at_s: token.expires_at_s,
         token: selector.cloned(),

@@ -6,7 +6,7 @@ mod tests;
 use api::user::AuthMethod;
 use api::{DeletionPolicy, Reason, Resource, ResourceId, User, UserStatus};
 use identity::Creds;
-use identity::jwt::{UserClaims, UserLimits};
+use identity::jwt::{UserClaims, UserLimits, namespace_of, namespace_tag};
 use identity::nkey::{KeyPair, Kind};
 use identity::token::Selector;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
@@ -300,29 +300,54 @@ async fn provide(
             }
         },
     };
+    let tag = guest_tag(desired, &signer, kept.as_ref());
     let mut kept = kept.filter(|_| is_current);
     if matches!(desired.proof, Proof::Password | Proof::Token) {
         let token = kept.as_ref().and_then(Credentials::claims);
         // Reissuing the same password would extend its validity, so a password that is due for renewal is replaced.
         let keeps = token.filter(|token| desired.life.is_none_or(|life| lasts(token, life, now_s)));
         let key = keeps.as_ref().map_or("", |token| &token.subject);
-        if !has_capacity(
-            open,
-            &desired.id,
-            &claims_of(desired, &signer, key, now_s),
-            selector,
-        ) {
+        let mut claims = claims_of(desired, &signer, key, now_s);
+        claims.tags.extend(tag.clone());
+        if !has_capacity(open, &desired.id, &claims, selector) {
             return Ok(too_many_passwords(desired));
         }
         if keeps.is_none() && kept.take().is_some() {
             open.ledger.retire(&desired.id, now_s, desired.overlap_s);
         }
     }
-    let issued = issue(registry, open, (desired, selector), &signer, kept.as_ref()).await?;
+    let issued = issue(
+        registry,
+        open,
+        (desired, selector),
+        &signer,
+        kept.as_ref(),
+        tag,
+    )
+    .await?;
     Ok((
         Verdict::Changed(action),
         status(registry, open, &desired.id, &issued),
     ))
+}
+
+/// The tag of a User outside its Account's namespace, where another may have the same name. It is part of the user's
+/// identity, so a User whose credentials were issued without it never gets it: its MQTT sessions would become another's.
+fn guest_tag(
+    desired: &ValidatedUser,
+    signer: &UserSigner,
+    kept: Option<&Credentials>,
+) -> Option<String> {
+    let is_untagged = |token: UserClaims| {
+        let is_genuine = token.issuer == signer.key.public_key()
+            || token.issuer == signer.account
+            || signer.others.has(&token.issuer);
+        is_genuine && token.name == desired.id.name && namespace_of(&token.tags).is_none()
+    };
+    let namespace = &desired.id.namespace;
+    let is_exempt = *namespace == desired.account.id.namespace
+        || kept.and_then(Credentials::claims).is_some_and(is_untagged);
+    (!is_exempt).then(|| namespace_tag(namespace))
 }
 
 /// Whether a token expires within the User's configured lifetime, and is not yet due for renewal.
@@ -464,6 +489,7 @@ async fn issue(
     (desired, selector): (&ValidatedUser, Option<&Selector>),
     signer: &UserSigner,
     kept: Option<&Credentials>,
+    guest_tag: Option<String>,
 ) -> Result<Credentials, Error> {
     let make = || KeyPair::from_entropy(Kind::User, registry.environment.entropy());
     let former = kept.and_then(Credentials::user);
@@ -490,6 +516,7 @@ async fn issue(
     // Issue after the revocation cutoff, so that a new token for a just-revoked key is valid.
     let issued_s = revoked_s.map_or(now_s, |until_s| now_s.max(until_s.saturating_add(1)));
     let mut claims = claims_of(desired, signer, &user, now_s);
+    claims.tags.extend(guest_tag);
     claims.tags.extend(selector.map(tokens::tag));
     if desired.proof == Proof::Password {
         claims.tags.push(passwords::TAG.to_owned());

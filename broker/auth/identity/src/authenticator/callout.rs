@@ -200,6 +200,12 @@ impl Authenticator {
         if let Some(name) = name.or_else(|| shown_name(attempt)) {
             login.user = name;
         }
+        let claimed = [
+            &login.name_tag,
+            &attempt.options.nkey,
+            &attempt.options.user,
+        ];
+        login.is_anonymous = grant.token.is_none() && claimed.iter().all(|name| name.is_empty());
         login.callout = Some(grant.clone());
         if let Some(token) = &grant.token {
             let token = self.confirm_token_grant(TokenGrant::clone(token))?;

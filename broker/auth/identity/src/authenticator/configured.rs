@@ -2,7 +2,8 @@
 
 use super::admission::{Candidate, Proof};
 use super::{
-    Attempt, AuthError, Authenticator, ConnectionKind, GLOBAL_ACCOUNT, Secret, SharedSecret, User,
+    ANYBODY, Attempt, AuthError, Authenticator, ConnectionKind, GLOBAL_ACCOUNT, Secret,
+    SharedSecret, User,
 };
 use crate::{DistinguishedName, Login};
 
@@ -14,11 +15,13 @@ impl Authenticator {
     ) -> Result<Candidate<'a>, AuthError> {
         let options = attempt.options;
         if let Some(user) = self.anonymous_user(attempt) {
-            return Ok(user.candidate(match &user.secret {
+            let mut candidate = user.candidate(match &user.secret {
                 // As in nats-server, a user with a hashed password always has to present it.
                 Secret::Password(hash) if is_bcrypt(hash) => Proof::Failed(AuthError::Refused),
                 _ => Proof::Waived,
-            }));
+            });
+            candidate.login.is_anonymous = user.name == ANYBODY;
+            return Ok(candidate);
         }
         if !options.nkey.is_empty() && self.rules.users.iter().any(is_nkey) {
             let user = self.user(&options.nkey).filter(|user| is_nkey(user));
@@ -119,8 +122,12 @@ impl Authenticator {
             _ if options.user.is_empty() => Proof::Failed(AuthError::Refused),
             _ => Proof::Failed(AuthError::UnknownUser),
         };
+        let is_token = matches!(self.shared(attempt.kind), Some(SharedSecret::Token(_)));
         Candidate {
-            login: Login::unrestricted(GLOBAL_ACCOUNT, &options.user),
+            login: Login {
+                is_anonymous: is_token,
+                ..Login::unrestricted(GLOBAL_ACCOUNT, &options.user)
+            },
             connection_kinds: None,
             proxy_required: self.rules.proxy_required,
             proof,

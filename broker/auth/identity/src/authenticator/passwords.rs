@@ -8,7 +8,7 @@ use wire::ConnectOptions;
 use super::admission::Context;
 use super::claims::Origin;
 use super::{AuthError, Authenticator, aliases};
-use crate::jwt::{AccountClaims, PasswordUser, UserClaims};
+use crate::jwt::{AccountClaims, PasswordUser, UserClaims, namespace_tag};
 use crate::nkey::{KeyPair, Kind};
 
 impl Authenticator {
@@ -48,6 +48,8 @@ pub(super) fn listed_claims(
     let mut user = UserClaims::new(key);
     user.issuer.clone_from(&account.subject);
     user.name.clone_from(&listed.name);
+    user.tags
+        .extend(listed.namespace.as_deref().map(namespace_tag));
     user.issued_at_s = listed.issued_at_s;
     user.expires_at_s = listed.expires_at_s;
     user.body.limits.clone_from(&listed.limits);

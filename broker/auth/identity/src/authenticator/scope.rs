@@ -3,10 +3,12 @@
 //! A subject of a template may have placeholders, which the user's claims fill: `{{name()}}`,
 //! `{{subject()}}`, `{{account-name()}}`, `{{account-subject()}}`, `{{tag(key)}}` and
 //! `{{account-tag(key)}}`. Tags may have several values; the subject is then repeated for each.
+//! `{{client-id()}}` stays, for an MQTT connection to fill.
 
 use std::collections::hash_map::{Entry, HashMap};
 
 use super::AuthError;
+use crate::CLIENT_ID;
 use crate::jwt::{AccountClaims, UserClaims, UserLimits};
 
 /// The most subjects that one list of a template may grow to.
@@ -61,7 +63,10 @@ fn expand_list(
         let mut subjects = fill(template, user, account).map_err(error)?;
         let count = subjects.len();
         // Names and tags are data: they can add neither a queue group nor another placeholder.
-        subjects.retain(|it| subject::is_valid_subscribe(it.as_bytes()) && !it.contains("{{"));
+        let variables = template.matches(CLIENT_ID).count();
+        subjects.retain(|it| {
+            subject::is_valid_subscribe(it.as_bytes()) && it.matches("{{").count() == variables
+        });
         if invalid == Invalid::Refuse && (count == 0 || subjects.len() < count) {
             return Err(error("expanded subject is not valid"));
         }
@@ -127,6 +132,7 @@ fn values_of<'a>(
     let lower = function.to_lowercase();
     let tags = match (lower.as_str(), key) {
         ("name", "") => return Ok(vec![&user.name]),
+        ("client-id", "") => return Ok(vec![CLIENT_ID]),
         ("subject", "") => return Ok(vec![&user.subject]),
         ("account-name", "") => return Ok(vec![&account.name]),
         ("account-subject", "") => return Ok(vec![&account.subject]),

@@ -12,7 +12,7 @@ use super::passwords::listed_claims;
 use super::token_sessions::issuer_hash;
 use super::{AuthError, Authenticator, Secret, User, hash_of};
 use crate::jwt::{AccountClaims, PasswordUser};
-use crate::token::{self, Issuer, Presented, Verified, is_jwt};
+use crate::token::{self, Issuer, Presented, Selector, Verified, is_jwt};
 use crate::{Login, TokenGrant};
 
 /// What a client's token is to this server.
@@ -83,6 +83,7 @@ impl Authenticator {
             issuer_hash: issuer_hash(issuer),
             account: account.to_owned(),
             user: name.to_owned(),
+            is_shared: !user.selector().is_some_and(Selector::names_subject),
             logged_in_at_s: attempt.now_s,
             jitter: hash_of((
                 &options.auth_token,
@@ -169,6 +170,16 @@ impl Selected<'_> {
         match self {
             Selected::Configured(user) => (&user.account, &user.name),
             Selected::Listed(account, key) => (&account.subject, key),
+        }
+    }
+
+    fn selector(&self) -> Option<&Selector> {
+        match self {
+            Selected::Configured(user) => match &user.secret {
+                Secret::Token(selector) => Some(selector),
+                Secret::Password(_) | Secret::Nkey => None,
+            },
+            Selected::Listed(account, key) => account.body.password_users[key].token.as_ref(),
         }
     }
 

@@ -48,6 +48,9 @@ pub struct Account {
 #[serde(default)]
 pub struct PasswordUser {
     pub name: String,
+    /// See [`namespace_tag`](super::namespace_tag).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub namespace: Option<String>,
     /// Compared with the account's revocations.
     #[serde(rename = "iat")]
     pub issued_at_s: i64,

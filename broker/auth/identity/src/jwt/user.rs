@@ -7,6 +7,18 @@ use super::{Body, NO_LIMIT};
 use crate::nkey::Kind;
 use crate::{PermissionRules, ResponseRules, SubjectRules};
 
+const NAMESPACE_TAG: &str = "weir-namespace:";
+
+/// The tag that tells a user from those with its name in the account's other Kubernetes namespaces.
+pub fn namespace_tag(namespace: &str) -> String {
+    format!("{NAMESPACE_TAG}{namespace}")
+}
+
+/// The namespace of the [`namespace_tag`] among these tags.
+pub fn namespace_of(tags: &[String]) -> Option<&str> {
+    tags.iter().find_map(|tag| tag.strip_prefix(NAMESPACE_TAG))
+}
+
 /// What a user's claims say.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -247,3 +247,18 @@ fn a_new_quota_lowers_the_limits_of_retained_accounts_first() {
     world.enforce(&capped(&json!({"namespace": "a", "fileStore": 100}), &live));
     assert_eq!(["a/one", "a/two"].map(|id| world.file_store(id)), [20, 80]);
 }
+
+#[test]
+fn users_of_one_name_differ_by_their_namespace_through_every_reissue() {
+    let world = World::new();
+    for method in ["JWT", "Bearer", "Password"] {
+        let spec = format!("accountRef: {{name: shop, namespace: a}}, authMethod: {method}");
+        let account = document("Account", "a/shop", "allowedNamespaces: [b]");
+        let users = ["a/web", "b/web"].map(|id| document("User", id, &spec));
+        world.pass(&read(&(account + &users.concat())));
+        for (id, namespace) in [("a/web", None), ("b/web", Some("b"))] {
+            let token = world.token(id);
+            assert_eq!(identity::jwt::namespace_of(&token.tags), namespace);
+        }
+    }
+}

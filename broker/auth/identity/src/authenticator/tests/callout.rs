@@ -471,3 +471,19 @@ fn a_session_that_a_service_admits_ends_with_the_token_of_a_trusted_issuer() {
     world.rules.token_issuers[0].keys.set(other_keys);
     assert_eq!(verify().err(), Some(AuthError::UnknownUser));
 }
+
+#[test]
+fn an_identity_is_the_name_that_the_service_gives_or_else_a_hash_of_the_username() {
+    let identity = |name: &str, username: &str, password: &str| {
+        let mut world = World::configured();
+        world.user.name = name.to_owned();
+        world.options = options(username, password);
+        world.login().expect("a login").identity()
+    };
+    assert_eq!(identity("ann", "anything", "a"), "user:ann");
+    assert_eq!(identity("", "", ""), "");
+    let unnamed = identity("", "ann", "old");
+    assert!(unnamed.starts_with("username:") && !unnamed.contains("ann"));
+    assert_eq!(unnamed, identity("", "ann", "new"));
+    assert_ne!(unnamed, identity("", "bob", "old"));
+}

@@ -262,3 +262,33 @@ fn connection_kinds_and_proxies() {
     let foreign = login(&rules, proxied(signed_nonce(&key(Kind::Server, 8))));
     assert_eq!(foreign.err(), Some(AuthError::ProxyNotTrusted));
 }
+
+#[test]
+fn only_a_verified_name_is_an_identity() {
+    let identity = |rules: &Rules, options| login(rules, options).expect("a login").identity();
+    assert_eq!(identity(&Rules::default(), options("ann", "a")), "");
+    for secret in ["old", "new"] {
+        let users = Rules {
+            users: vec![user("ann", password(secret))],
+            ..Rules::default()
+        };
+        assert_eq!(identity(&users, options("ann", secret)), "user:ann");
+        let token = Rules {
+            shared: Some(SharedSecret::Token(secret.to_owned())),
+            ..Rules::default()
+        };
+        let presented = ConnectOptions {
+            auth_token: secret.to_owned(),
+            ..options("ann", secret)
+        };
+        assert_eq!(identity(&token, presented), "");
+    }
+    for (name, expected) in [("guest", "user:guest"), (ANYBODY, "")] {
+        let open = Rules {
+            users: vec![user(name, password(""))],
+            no_auth_user: Some(name.to_owned()),
+            ..Rules::default()
+        };
+        assert_eq!(identity(&open, ConnectOptions::default()), expected);
+    }
+}

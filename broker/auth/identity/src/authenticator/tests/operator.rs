@@ -542,6 +542,7 @@ fn a_password_works_only_in_the_account_that_lists_it() {
 
     let mut listed = jwt::PasswordUser {
         name: "sensor".to_owned(),
+        namespace: None,
         issued_at_s: NOW_S - 5,
         expires_at_s: Some(NOW_S + 5),
         token: None,
@@ -649,4 +650,49 @@ fn the_scope_hash_changes_only_with_the_scope() {
     };
     assert_eq!(hash(1, 1), hash(1, 2));
     assert_ne!(hash(1, 1), hash(2, 1));
+}
+
+#[test]
+fn an_identity_is_the_name_whatever_the_key_and_the_kind_of_credentials() {
+    for (namespace, expected) in [(None, "user:ann"), (Some("b"), "guest:b/ann")] {
+        for number in [3, 4] {
+            let mut world = World::new();
+            world.user_key = key(Kind::User, number);
+            let mut user = world.user();
+            user.tags.extend(namespace.map(jwt::namespace_tag));
+            assert_eq!(world.login(&user).expect("a login").identity(), expected);
+
+            let listed = jwt::PasswordUser {
+                name: user.name.clone(),
+                namespace: namespace.map(str::to_owned),
+                limits: UserLimits::unlimited(),
+                ..jwt::PasswordUser::default()
+            };
+            let users = &mut world.account.body.password_users;
+            users.insert(user.subject.clone(), listed);
+            let password = options(&world.account.subject, &world.user_key.seed());
+            let login = world.login_with(&password).expect("a login");
+            assert_eq!(login.identity(), expected);
+        }
+    }
+    let world = World::new();
+    let mut nameless = world.user();
+    nameless.name.clear();
+    let identity = world.login(&nameless).expect("a login").identity();
+    assert_eq!(identity, format!("user:{}", nameless.subject));
+}
+
+#[test]
+fn a_template_keeps_the_client_id_and_a_name_cannot_add_it() {
+    let world = World::new();
+    let mut template = UserLimits::default();
+    template.publish.allow = vec!["{{name()}}.{{client-id()}}".to_owned()];
+    let mut user = world.user();
+    let allowed = |user: &UserClaims| {
+        let limits = scope::expand(&template, user, &world.account);
+        limits.expect("it expands").publish.allow
+    };
+    assert_eq!(allowed(&user), ["ann.{{client-id()}}"]);
+    user.name = crate::CLIENT_ID.to_owned();
+    assert!(allowed(&user).is_empty());
 }

@@ -454,3 +454,21 @@ fn accounts_list_the_users_of_tokens_in_operator_mode() {
     let refusal = again(&rules, &moved, &admitted).err();
     assert_eq!(refusal, Some(AuthError::UnknownUser));
 }
+
+#[test]
+fn the_subjects_that_share_a_user_have_identities_of_their_own() {
+    let mut rules = rules();
+    let fleet = Secret::Token(selector("corp", "group", "fleet"));
+    rules.users.push(user("fleet", fleet));
+    for issued_at_s in [NOW_S - 10, NOW_S] {
+        for (subject, group, expected) in [
+            ("web", "", "user:web"),
+            ("a", "fleet", r#"subject:[null,"fleet","a"]"#),
+            ("b", "fleet", r#"subject:[null,"fleet","b"]"#),
+        ] {
+            let token = token(json!({"sub": subject, "group": group, "iat": issued_at_s}));
+            let login = login(&rules, presenting(&token)).expect("a login");
+            assert_eq!(login.identity(), expected);
+        }
+    }
+}
