@@ -395,3 +395,34 @@ async fn no_subject_that_a_client_chooses_reaches_the_journal() {
     assert_eq!(device.subscribe("a", 1).await, 1);
     assert!(!site.broker.log().contains("MQTT session store failed"));
 }
+
+#[tokio::test]
+async fn permissions_may_name_the_client_id() {
+    let own = "publish: 'state.{{client-id()}}', subscribe: 'commands.{{client-id()}}.>'";
+    let site = Site::start(&account(Some(own), "")).await;
+    let mut device = site.open(Connect::new(V5, "v1.7"), "device").await;
+    assert_eq!(device.subscribe("commands/v1.7/#", 1).await, 1);
+    assert_eq!(device.subscribe("commands/8/#", 1).await, NOT_AUTHORIZED);
+    let state = |topic| Message::new(topic, "on", 1).retained();
+    assert_eq!(device.publish(state("state/8")).await, NOT_AUTHORIZED);
+    assert!(device.publish(state("state/v1.7")).await < 0x80);
+
+    let mut admin = site.device("admin").await;
+    admin.subscribe("state/+", 1).await;
+    assert_eq!(admin.receive().await.text(), "on");
+    for id in ["8/a", "#", "+"] {
+        let connect = Connect::new(V5, id).login("device", "p");
+        assert_eq!(site.answer_to(connect).await, NOT_AUTHORIZED, "{id}");
+    }
+}
+
+#[tokio::test]
+async fn no_device_reaches_jetstream() {
+    let site = Site::start(&account(None, "")).await;
+    let mut device = site.device("admin").await;
+    assert_eq!(device.subscribe("$JS/#", 0).await, NOT_AUTHORIZED);
+    for (topic, response_topic) in [("$JS/API/INFO", "reply"), ("request", "$JS/API/INFO")] {
+        let request = Message::new(topic, "", 1).with(id::RESPONSE_TOPIC, response_topic);
+        assert_eq!(device.publish(request).await, NOT_AUTHORIZED, "{topic}");
+    }
+}

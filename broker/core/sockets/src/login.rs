@@ -57,11 +57,30 @@ pub(crate) async fn authenticate(
             login,
         }
     };
-    let login = shared.authenticator().authenticate(request).await?;
+    let mut login = shared.authenticator().authenticate(request).await?;
+    if connection.is_mqtt() {
+        fill_in_client_id(shared, connection, &mut login)?;
+    }
     match scope_before.is_none_or(|before| before == login.scope_hash) {
         true => Ok(login),
         false => Err(AuthFailure::ScopeChanged),
     }
+}
+
+/// Replaces the variable for the client id in an MQTT client's permissions.
+fn fill_in_client_id(
+    shared: &Shared,
+    connection: &Connection,
+    login: &mut Login,
+) -> Result<(), AuthFailure> {
+    let mut client_id = Vec::new();
+    ::mqtt::topic::to_subject(&connection.facts.lock().mqtt_client, &mut client_id);
+    let filled = (login.permissions).with_client_id(&String::from_utf8_lossy(&client_id));
+    login.permissions = filled.map_err(|error| {
+        shared.log_client_error(connection, error);
+        AuthFailure::Violation
+    })?;
+    Ok(())
 }
 
 /// Records an authenticated user that was rejected, so that the disconnect event names its account.

@@ -68,7 +68,7 @@ const EXCEPTIONS: List<'_> = &[
     ("messages", "damage=11 room=4 wanted=1"),
     ("migrate", "say=1 somebody=1 wanted=1"),
     ("monitor", "answer=2 ask=1 damage=2 hear=3 room=1 say=1 wanted=3"),
-    ("mqtt", "answer=8 ask=1 hear=1 nobody=4 room=1 somebody=2 tell=1 wanted=1"),
+    ("mqtt", "answer=8 ask=1 hear=1 nobody=4 room=1 somebody=1 tell=1 wanted=1"),
     ("mqtt-runtime", "answer=2"),
     ("peers", "answer=1"),
     ("replicas", "allowance=1 answer=7 ask=2 damage=9 hear=4 judge=1 nobody=2 rehearse=1 room=1 tell=3 wanted=1"),

@@ -89,6 +89,9 @@ impl Host for Edge {
     fn new_client_id(&mut self) -> String {
         unreachable!("these devices have ids")
     }
+    fn identity(&self) -> String {
+        "device".to_owned()
+    }
     fn request(&mut self, request: &Request<'_>) {
         assert_eq!(self.link.send(self.connection, request), None);
     }

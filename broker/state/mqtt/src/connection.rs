@@ -48,6 +48,8 @@ pub const TOPIC_ALIAS_MAXIMUM: u16 = 64;
 pub const MAX_FILTERS: usize = 50_000;
 /// Enough for the five variable fields of a CONNECT at their largest, and 64 KiB of properties.
 pub const MAX_CONNECT_SIZE: usize = 384 * 1024;
+/// Devices may neither publish nor subscribe to these subjects, whatever their permissions.
+pub const JETSTREAM_PREFIX: &[u8] = b"$JS.";
 /// Room for a control packet.
 const CONTROL_BYTES: usize = 64;
 
@@ -63,6 +65,8 @@ pub trait Host {
     fn note_delivery(&mut self, reply: &[u8], payload_size: usize);
     fn new_client_id(&mut self) -> String;
 
+    /// See [`Login::user`](crate::session::Login::user).
+    fn identity(&self) -> String;
     /// Sends a request to the session store.
     fn request(&mut self, request: &Request<'_>);
     /// Whether the store is so far behind that no request should be added.
@@ -188,6 +192,8 @@ pub struct Machine {
     expiry_seconds: u32,
     /// Until CONNACK.
     assigned_id: Box<str>,
+    /// The CONNECT packet, while the store may still request a claim to the session.
+    connect_packet: Option<Box<[u8]>>,
     will_subject: Option<Box<[u8]>>,
     /// The will's reply subject; empty if it has none.
     will_reply: Box<[u8]>,
@@ -199,6 +205,10 @@ pub struct Machine {
     aliases: Vec<Box<[u8]>>,
     /// Sorted by filter.
     feeds: Vec<Arc<Feed>>,
+    /// A feed may be [forbidden](Feed::is_forbidden).
+    has_forbidden: bool,
+    /// A delivery was withheld since the permissions last changed.
+    has_withheld: bool,
     pending: PendingQueue,
     /// From the first publish that a stream captures.
     captures: Option<Box<Captures>>,
@@ -236,12 +246,15 @@ impl Machine {
             keep_alive_seconds: 0,
             expiry_seconds: 0,
             assigned_id: Box::default(),
+            connect_packet: None,
             will_subject: None,
             will_reply: Box::default(),
             accepted_ms: None,
             store: None,
             aliases: Vec::new(),
             feeds: Vec::new(),
+            has_forbidden: false,
+            has_withheld: false,
             pending: PendingQueue::default(),
             captures: None,
             reasons: Vec::new(),
@@ -331,6 +344,7 @@ impl Machine {
                 self.accept(is_present, store_id, host)?;
                 self.restore(subscriptions, host);
             }
+            (Event::Unclaimed(filters), Phase::Attaching) => self.claim(&filters, host)?,
             (Event::Answer(outcome), _) => self.answer(outcome, host)?,
             (Event::Written(number, verdict), _) => {
                 self.written(number, verdict);
@@ -362,13 +376,16 @@ impl Machine {
         Ok(())
     }
 
-    /// The user's permissions have changed: a will and subscriptions that they forbid are removed.
+    /// The user's permissions have changed: a will that they forbid is removed, and what was withheld is delivered again.
     pub fn recheck(&mut self, host: &mut impl Host) {
         let will = self.will_subject.as_deref();
         if will.is_some_and(|subject| !host.may_publish(subject, &self.will_reply, Vec::new)) {
             self.drop_will(host);
         }
         self.recheck_subscriptions(host);
+        if std::mem::take(&mut self.has_withheld) {
+            host.request(&Request::Reoffer);
+        }
     }
 
     fn max_incoming_size(&self) -> usize {

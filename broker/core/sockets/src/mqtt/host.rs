@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use ::mqtt::{
     capture::{Stream, Unavailable},
-    connection::{Feed, Host, Routed},
+    connection::{Feed, Host, JETSTREAM_PREFIX, Routed},
     packet::{Version, encode},
     session::{self, Filter, Request, Space},
 };
@@ -142,6 +142,12 @@ impl Host for BrokerHost {
         Alphanumeric.sample_string(&mut rand::rng(), ASSIGNED_ID_LEN)
     }
 
+    fn identity(&self) -> String {
+        let facts = self.connection.facts.lock();
+        let login = facts.login.as_deref();
+        login.map(identity::Login::identity).unwrap_or_default()
+    }
+
     fn request(&mut self, request: &Request<'_>) {
         if let Some(membership) = &mut self.membership {
             membership.store.send(request);
@@ -201,6 +207,12 @@ impl Host for BrokerHost {
         // A mapping has dropped the message, which is no violation.
         if subject.is_empty() {
             return false;
+        }
+        // Routing refuses these subjects as the reply subject of any client.
+        if subject.starts_with(JETSTREAM_PREFIX) {
+            return self.deny(&Error::PublishDenied {
+                subject: text(subject),
+            });
         }
         let sender = &membership.sender;
         let headers = sender.permissions().is_confined().then(headers);
@@ -264,7 +276,7 @@ impl Host for BrokerHost {
         self.membership
             .as_ref()
             .is_some_and(|membership| membership.is_remote)
-            || user.is_some_and(|it| it.can_publish(subject))
+            || user.is_some_and(|it| it.can_publish_with_any_client_id(subject))
     }
 
     fn may_receive(&self, subject: &[u8]) -> bool {

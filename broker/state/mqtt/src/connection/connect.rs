@@ -9,7 +9,7 @@ use super::{
 };
 use crate::packet::encode::{self, ConnAck};
 use crate::packet::{self, Connect, Decoded, Disconnect, Error, Packet, Reason, Version};
-use crate::session::{self, NEVER, QoS, Request};
+use crate::session::{self, Filter, Login, NEVER, QoS, Request};
 use crate::{properties, topic};
 
 /// The Maximum Packet Size is this much below `max_payload`, which also counts the headers that a message gets.
@@ -37,7 +37,8 @@ impl Machine {
             }
         };
         if self.phase == Phase::LoggingIn {
-            self.attach(&connect, host)?;
+            self.attach(&connect, false, host)?;
+            self.connect_packet = Some(input[..size].into());
             return Ok((size, Step::Pause));
         }
         self.phase = Phase::LoggingIn;
@@ -88,8 +89,28 @@ impl Machine {
         Err(Error::new(reason, detail))
     }
 
-    /// Asks the store for the session.
-    fn attach(&mut self, connect: &Connect<'_>, host: &mut impl Host) -> Result<(), Error> {
+    /// Claims a session that has no user yet, and these subscriptions. The store may report that more than once.
+    pub(super) fn claim(&mut self, filters: &[Filter], host: &mut impl Host) -> Result<(), Error> {
+        let Some(input) = self.connect_packet.take() else {
+            return Ok(());
+        };
+        if !filters.iter().all(|filter| host.may_subscribe(filter)) {
+            let detail = "the session has subscriptions that this user is not permitted";
+            return Err(Error::new(Reason::NotAuthorized, detail));
+        }
+        match packet::decode(&input, None, MAX_CONNECT_SIZE)? {
+            Decoded::Packet(Packet::Connect(connect), _) => self.attach(&connect, true, host),
+            _ => Err(Error::protocol("the first packet should be a CONNECT")),
+        }
+    }
+
+    /// Asks the store for the session. See [`Login::is_entitled`].
+    fn attach(
+        &mut self,
+        connect: &Connect<'_>,
+        is_entitled: bool,
+        host: &mut impl Host,
+    ) -> Result<(), Error> {
         let (expiry_seconds, resend_ms) = match connect.version {
             Version::V5 => (connect.session_expiry_seconds, 0),
             Version::V311 if connect.clean_start => (0, self.settings.resend_ms),
@@ -108,6 +129,7 @@ impl Machine {
         if let Some(will) = &will {
             self.will_reply = will.message.reply.into();
         }
+        let user = host.identity();
         host.request(&Request::Connect(session::Connect {
             client_id: self.client_id(connect).as_bytes(),
             clean_start: connect.clean_start,
@@ -115,7 +137,11 @@ impl Machine {
             window: self.settings.window.min(connect.receive_maximum),
             resend_ms,
             will,
-            login: None,
+            login: Some(Login {
+                user: user.as_bytes(),
+                is_entitled,
+                is_peer: false,
+            }),
         }));
         self.phase = Phase::Attaching;
         Ok(())
@@ -194,6 +220,7 @@ impl Machine {
         }
         self.write(host, |out| out.extend_from_slice(&packet));
         self.assigned_id = Box::default();
+        self.connect_packet = None;
         self.store = Some(StoreQueue::new(store_id));
         self.accepted_ms = self.will_subject.is_some().then(self.settings.clock);
         self.phase = Phase::Connected;

@@ -104,6 +104,8 @@ pub struct Feed {
     identifier: AtomicU32,
     /// Requests to subscribe to its filter that the store has not answered.
     pub(super) unanswered: AtomicU32,
+    /// The user may not subscribe to its filter. The session keeps the subscription, but nothing is routed to it.
+    pub(super) is_forbidden: AtomicBool,
 }
 
 impl Feed {
@@ -114,6 +116,7 @@ impl Feed {
             no_local: AtomicBool::new(options.no_local),
             identifier: AtomicU32::new(options.identifier),
             unanswered: AtomicU32::new(0),
+            is_forbidden: AtomicBool::new(false),
         }
     }
 
@@ -124,6 +127,11 @@ impl Feed {
 
     pub fn filter(&self) -> &Filter {
         &self.filter
+    }
+
+    pub(super) fn matches(&self, literal: &[u8]) -> bool {
+        let mut filters = self.filter.subjects();
+        filters.any(|filter| subject::matches(filter, literal)) && !self.filter.hides(literal)
     }
 
     /// The queue group of a shared subscription; empty for any other. Members with different filters are different groups.
@@ -165,9 +173,16 @@ impl Feed {
 }
 
 impl Machine {
-    /// A message that the device may not or cannot take goes to another member of its group, or counts as delivered.
+    /// A message that the user may not receive stays in the store. One that can never be sent goes to another member of its
+    /// group, or counts as delivered. So does a denied one at QoS 0, or from a store that cannot withhold it.
     pub(super) fn deliver(&mut self, delivery: &Delivery, host: &mut impl Host) {
         let message = delivery.message.borrowed();
+        let is_permitted = host.may_receive(message.subject)
+            && !self.is_of_forbidden_subscription(message.subject);
+        if !is_permitted && message.qos > QoS::AtMostOnce && host.space().is_some() {
+            self.has_withheld = true;
+            return host.request(&Request::Withhold(delivery.packet_id));
+        }
         let publish = Publish {
             qos: message.qos,
             // Sparkplug asks for the flag also on live deliveries.
@@ -185,7 +200,7 @@ impl Machine {
         let is_disabled =
             message.retain && message.qos == QoS::ExactlyOnce && self.settings.reject_qos2_publish;
         let is_sent = !is_disabled
-            && host.may_receive(message.subject)
+            && is_permitted
             && source
                 .flatten()
                 .is_none_or(|source| host.is_source_allowed(source, message.subject))

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::pending::Pending;
-use super::{Feed, Host, MAX_FILTERS, Machine};
+use super::{Feed, Host, JETSTREAM_PREFIX, MAX_FILTERS, Machine};
 use crate::packet::{Error, Reason, Subscribe, Subscription, Unsubscribe};
 use crate::session::{Filter, QoS, Request, SubscriptionOptions};
 use crate::topic;
 
 /// Servers keep MQTT state under these subjects.
-const RESERVED_PREFIX: &[u8] = b"$MQTT.";
+const STATE_PREFIX: &[u8] = b"$MQTT.";
 const TOO_MANY_FILTERS: Error = Error::new(
     Reason::QuotaExceeded,
     "the packet has too many topic filters",
@@ -40,7 +40,7 @@ impl Machine {
         if filter.subject.len() + Feed::queue(&filter).len() > self.limits.max_subject {
             return Err(Reason::TopicFilterInvalid);
         }
-        if filter.subject.starts_with(RESERVED_PREFIX) || !host.may_subscribe(&filter) {
+        if !is_permitted(&filter, host) {
             return Err(Reason::NotAuthorized);
         }
         let is_at_limit = self.feeds.len() >= self.limits.max_subscriptions;
@@ -54,7 +54,9 @@ impl Machine {
         if self.settings.downgrade_qos2_subscribe {
             options.qos = options.qos.min(QoS::AtLeastOnce);
         }
-        let feed = self.start_feed(&filter, &options, host);
+        let feed = self.feed_for(&filter, &options);
+        feed.is_forbidden.store(false, Relaxed);
+        host.subscribe(&feed);
         feed.unanswered.fetch_add(1, Relaxed);
         let pending = Pending::Subscribe {
             feed,
@@ -90,31 +92,51 @@ impl Machine {
         Ok(())
     }
 
-    /// Resumes the subscriptions of a stored session, which another user may have made. A lowered limit removes none.
+    /// Resumes the subscriptions of a stored session. Neither a missing permission nor a lowered limit removes any.
     pub(super) fn restore(
         &mut self,
         subscriptions: Vec<(Filter, SubscriptionOptions)>,
         host: &mut impl Host,
     ) {
         for (filter, options) in subscriptions {
-            if host.may_subscribe(&filter) {
-                self.start_feed(&filter, &options, host);
-            } else {
-                self.ask(&Request::Unsubscribe(filter), Pending::Nothing, host);
-            }
+            let feed = self.feed_for(&filter, &options);
+            self.apply_permissions(&feed, host);
         }
     }
 
     pub(super) fn recheck_subscriptions(&mut self, host: &mut impl Host) {
+        self.has_forbidden = false;
         for feed in self.feeds.clone() {
-            if host.may_subscribe(feed.filter()) {
-                host.subscribe(&feed);
-            } else {
-                self.stop_feed(feed.filter(), host);
-                let request = Request::Unsubscribe(feed.filter().clone());
-                self.ask(&request, Pending::Nothing, host);
+            self.apply_permissions(&feed, host);
+        }
+    }
+
+    fn apply_permissions(&mut self, feed: &Arc<Feed>, host: &mut impl Host) {
+        let is_forbidden = !is_permitted(feed.filter(), host);
+        feed.is_forbidden.store(is_forbidden, Relaxed);
+        self.has_forbidden |= is_forbidden;
+        match is_forbidden {
+            true => host.unsubscribe(feed.filter()),
+            false => host.subscribe(feed),
+        }
+    }
+
+    /// Whether the store may have delivered a message on this subject only because of a forbidden subscription. It does not
+    /// report which one matched. A shared subscription gets a delivery of its own, so any match of one counts.
+    pub(super) fn is_of_forbidden_subscription(&self, subject: &[u8]) -> bool {
+        if !self.has_forbidden {
+            return false;
+        }
+        let mut has_forbidden = false;
+        let mut has_permitted = false;
+        for feed in self.feeds.iter().filter(|feed| feed.matches(subject)) {
+            match feed.is_forbidden.load(Relaxed) {
+                true if !feed.filter().share.is_empty() => return true,
+                true => has_forbidden = true,
+                false => has_permitted = true,
             }
         }
+        has_forbidden && !has_permitted
     }
 
     /// The store refuses only a filter that the session lacks, so the answer to a feed's last SUBSCRIBE decides.
@@ -138,13 +160,8 @@ impl Machine {
             .binary_search_by(|feed| feed.filter().cmp(filter))
     }
 
-    /// A feed that exists is not interrupted.
-    fn start_feed(
-        &mut self,
-        filter: &Filter,
-        options: &SubscriptionOptions,
-        host: &mut impl Host,
-    ) -> Arc<Feed> {
+    /// The feed of this filter, which is added if there is none.
+    fn feed_for(&mut self, filter: &Filter, options: &SubscriptionOptions) -> Arc<Feed> {
         match self.position(filter) {
             Ok(index) => {
                 self.feeds[index].set_options(options);
@@ -152,7 +169,6 @@ impl Machine {
             }
             Err(index) => {
                 let feed = Arc::new(Feed::new(filter.clone(), options, self.format));
-                host.subscribe(&feed);
                 self.feeds.insert(index, feed.clone());
                 feed
             }
@@ -165,4 +181,9 @@ impl Machine {
             host.unsubscribe(filter);
         }
     }
+}
+
+fn is_permitted(filter: &Filter, host: &mut impl Host) -> bool {
+    let is_reserved = |prefix: &[u8]| filter.subject.starts_with(prefix);
+    !is_reserved(STATE_PREFIX) && !is_reserved(JETSTREAM_PREFIX) && host.may_subscribe(filter)
 }

@@ -1,5 +1,6 @@
 //! The machine against a recording host, for what a real store does only under load or failure.
 
+mod access;
 mod captured;
 
 use bytes::Bytes;
@@ -18,6 +19,8 @@ struct Recorder {
     space: Option<Space>,
     written: Vec<u8>,
     requests: Vec<String>,
+    /// The user of each connect, and whether it is entitled.
+    logins: Vec<(String, bool)>,
     routed: Vec<String>,
     /// The header blocks of the messages for the stream, which captures what begins with `kept`.
     captured: Vec<String>,
@@ -68,7 +71,15 @@ impl Host for Recorder {
         "assigned".to_owned()
     }
 
+    fn identity(&self) -> String {
+        "ann".to_owned()
+    }
+
     fn request(&mut self, request: &Request<'_>) {
+        if let Request::Connect(connect) = request {
+            let login = connect.login.map(|it| (text(it.user), it.is_entitled));
+            self.logins.extend(login);
+        }
         self.requests.push(match request {
             Request::Connect(it) => format!(
                 "Connect {} expiry={} window={} resend={} will={}",
@@ -396,6 +407,7 @@ fn reading_pauses_for_the_store_and_so_does_the_keep_alive() {
     assert_eq!(device.machine.silence_limit_ms(), 0);
     device.answer(Outcome::Done);
     assert_eq!(device.machine.silence_limit_ms(), 15_000);
+    let mut device = Device::connected(V311, &[]);
     device.host.is_congested = true;
     let plain = device.publish_packet(0, "a", 0);
     let (done, step) = device
@@ -449,11 +461,12 @@ fn permissions_apply_to_restored_sessions_and_when_they_change() {
     device.log_in(&device.connect_packet("will", &[]));
     device.requests();
     device.attach(&["a", "secret", "will/#"]);
-    assert_eq!(device.requests(), ["Unsubscribe secret"]);
+    assert!(device.requests().is_empty());
+    assert_eq!(device.feeds(), ["a", "will.>"]);
     device.host.denied = "will";
     device.machine.recheck(&mut device.host);
-    assert_eq!(device.requests(), ["DropWill", "Unsubscribe will.>"]);
-    assert_eq!(device.feeds(), ["a"]);
+    assert_eq!(device.requests(), ["DropWill"]);
+    assert_eq!(device.feeds(), ["a", "secret"]);
 }
 
 #[test]
