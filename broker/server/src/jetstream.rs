@@ -416,11 +416,11 @@ pub fn offer(options: &Options, now: Offer) -> Offer {
     Offer {
         max_file_bytes: jetstream.max_store_bytes.unwrap_or(now.max_file_bytes),
         max_memory_bytes: jetstream.max_memory_bytes.unwrap_or(now.max_memory_bytes),
-        ceilings: ceilings(jetstream, &options.mqtt.limits),
+        ceilings: ceilings(jetstream, &options.mqtt),
     }
 }
 
-fn ceilings(options: &options::JetStream, of_mqtt: &options::MqttLimits) -> Ceilings {
+fn ceilings(options: &options::JetStream, of_mqtt: &options::Mqtt) -> Ceilings {
     let limits = &options.limits;
     let ceiling = |limit: Option<u64>| {
         let limit = limit.unwrap_or(0);
@@ -443,7 +443,9 @@ fn ceilings(options: &options::JetStream, of_mqtt: &options::MqttLimits) -> Ceil
         max_buffered_messages: count(options.max_buffered_messages),
         max_buffered_bytes: count(options.max_buffered_bytes),
         max_feature_level: options.max_feature_level.map_or(Level::NEWEST, Level),
-        mqtt: crate::mqtt::limits(of_mqtt),
+        mqtt: crate::mqtt::limits(&of_mqtt.limits),
+        mqtt_replicas: (of_mqtt.stream_replicas.filter(|replicas| *replicas > 0))
+            .map_or(::mqtt::limits::DEFAULT_REPLICAS, count),
     }
 }
 

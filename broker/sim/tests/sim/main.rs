@@ -25,6 +25,7 @@ mod leases;
 mod levels;
 mod many_streams;
 mod mqtt;
+mod mqtt_replicas;
 mod ordering;
 mod power_cuts;
 mod progress;

@@ -2,6 +2,8 @@
 
 /// The name of the stream that holds an account's sessions.
 pub const STREAM: &str = "$MQTT_state";
+/// Its replicas, unless they are configured or the cluster has fewer servers.
+pub const DEFAULT_REPLICAS: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {

@@ -21,6 +21,7 @@ pub(crate) mod reconciler;
 pub(crate) mod relocation;
 pub(crate) mod repacking;
 mod responses;
+pub(crate) mod session_replicas;
 mod spread;
 pub(crate) mod stalls;
 mod supervisor;

@@ -35,6 +35,7 @@ use tokio::sync::{Notify, mpsc};
 
 use crate::api::{self, Api};
 use crate::controllers::reconciler::Reconciler;
+use crate::controllers::session_replicas::SessionReplicas;
 use crate::controllers::stalls::Stalls;
 use crate::controllers::{
     archiving, checkpoints, clocks, copied, disk_health, failover, housekeeping, memory_reports,
@@ -258,6 +259,7 @@ impl Engine {
         tasks.spawn(async move { engine.announce_leadership().await });
         let moves = relocation::run(env(), meta(), servers(), registry(), self.uplinks.clone());
         self.spawn_after_import(moves);
+        self.spawn_after_import(SessionReplicas::new(cluster, api.accounts.clone()).run());
         tasks.spawn(ReplicaRecovery::new(&self.env, cluster).run());
         tasks.spawn(repacking::run(registry()));
         if self.env().is_clustered() {

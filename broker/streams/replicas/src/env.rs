@@ -109,6 +109,9 @@ pub struct Ceilings {
     pub max_feature_level: Level,
     /// The limits of each account's MQTT session store.
     pub mqtt: mqtt::limits::Limits,
+    /// The replicas that those stores grow to as servers join.
+    #[default(mqtt::limits::DEFAULT_REPLICAS)]
+    pub mqtt_replicas: usize,
 }
 
 /// The server's configuration and its external dependencies, except those of [`StorageEnv`].

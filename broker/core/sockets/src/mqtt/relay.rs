@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use mqtt::capture::Report;
 use mqtt::frame::{self, Assembler};
-use mqtt::limits::STREAM;
+use mqtt::limits::{DEFAULT_REPLICAS, STREAM};
 use mqtt::link::{Events, Link, RETRY_MS, Requests};
 use mqtt::session::{Event, Request, Space};
 use parking_lot::Mutex;
@@ -22,8 +22,6 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use super::window::Window;
 
-/// Replicas of a new store's stream, unless configured.
-const DEFAULT_REPLICAS: usize = 3;
 /// Time between two attempts to create the stream.
 const CREATE_MS: u64 = 1000;
 /// The range of queued frame bytes in which dispatching is handed to the relay's task, which frees the task of the
