@@ -5,7 +5,7 @@
 //! - [`encoded`]: clients of other protocols.
 //! - [`hops`]: forwarding on links.
 //! - [`reply`]: replies with a return-path prefix.
-//! - [`retained`]: retained messages between MQTT session stores.
+//! - [`store_traffic`] and [`retained`]: the frames of MQTT session stores, and retained messages between them.
 //! - [`imported`]: subscribers in an account that imports a stream.
 //! - [`service`], [`responses`] and [`latency`]: requests to an imported service, their responses and their timing.
 //! - [`receivers`] and [`consumer_access`]: which consumers may deliver to an inbox.
@@ -25,6 +25,7 @@ mod reply;
 mod responses;
 mod retained;
 mod service;
+mod store_traffic;
 mod withdrawal;
 
 use std::sync::Arc;
@@ -94,11 +95,8 @@ pub(crate) fn deliver<F: MaybeTrace>(
 }
 
 fn fan_out<F: MaybeTrace>(message: &Message<'_>, matches: &Matches<Sub>, traced: F) -> bool {
-    if let Some(topic) = message
-        .subject
-        .strip_prefix(wire::mqtt::RETAINED.as_bytes())
-    {
-        return retained::to_stores(message, topic, matches);
+    if wire::mqtt::is_store_traffic(&message.subject) {
+        return store_traffic::deliver(message, matches);
     }
     let _sharing = SharedBody::of(message.body, || {
         matches.plain_lists().map(<[Sub]>::len).sum()

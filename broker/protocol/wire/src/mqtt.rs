@@ -39,6 +39,11 @@ pub const STORE: &str = "$MQTT.store.";
 pub const RETAINED: &str = "$MQTT.store._.retained.";
 /// Begins the name of the queue group in which a store receives those.
 pub const RETAINED_QUEUE: &str = "$MQTT.store-retained-";
+/// Followed by its [`StoreTag`], requests to one store from the bridges of linked stores.
+const PEER: &str = "$MQTT.store._.peer.";
+/// Where stores announce themselves. An announcement crosses only one leafnode link, and its reply subject is the store's
+/// [address](StoreTag::address).
+pub const ANNOUNCE: &str = "$MQTT.store._.announce";
 /// Events from a store to one broker.
 pub const EDGE: &str = "$MQTT.edge.";
 /// The records in a store's stream.
@@ -101,6 +106,39 @@ impl StoreQueue {
     }
 }
 
+/// Identifies a store among those that are linked. It is part of the store's [stamp](StoreQueue::stamp). A domain cannot serve
+/// for this, because several sites may use the same one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct StoreTag(u32);
+
+impl StoreTag {
+    pub fn new(store_id: u64) -> StoreTag {
+        StoreTag(crc32fast::hash(StoreQueue::new(store_id).0.as_bytes()))
+    }
+
+    /// The store that has stamped a message under this subject.
+    pub fn of_copy(subject: &[u8], block: &[u8]) -> Option<StoreTag> {
+        let origin = read_origin(block)?;
+        (origin as u32 == subject_hash(subject)).then_some(StoreTag((origin >> 32) as u32))
+    }
+
+    /// The subject on which the store receives the frames of bridges.
+    pub fn address(self) -> String {
+        format!("{PEER}{self}")
+    }
+
+    pub fn of_address(address: &[u8]) -> Option<StoreTag> {
+        let digits = std::str::from_utf8(address).ok()?.strip_prefix(PEER)?;
+        u32::from_str_radix(digits, 16).ok().map(StoreTag)
+    }
+}
+
+impl std::fmt::Display for StoreTag {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:08x}", self.0)
+    }
+}
+
 /// What a link says about a subject filter. Without any allowing rule, all is allowed that is not denied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
@@ -149,19 +187,21 @@ pub fn is_store_queue(queue: &[u8]) -> bool {
 /// Whether the store with this queue group wants the message. The stamp covers the subject, so that a copy which was mapped or
 /// republished to another subject counts as new.
 pub fn is_for_store(queue: &[u8], subject: &[u8], block: &[u8]) -> bool {
-    let is_own = || {
-        let origin = headers::get(block, ORIGIN).and_then(|it| std::str::from_utf8(it).ok());
-        origin.and_then(|it| u64::from_str_radix(it, 16).ok()) == Some(origin_of(queue, subject))
-    };
+    let is_own = || read_origin(block) == Some(origin_of(queue, subject));
     !block.is_empty() && !is_own() && Marks::read(block).is_stored()
 }
 
 /// Whether only servers use this subject, as a destination or for replies.
 #[inline]
 pub fn is_internal(subject: &[u8]) -> bool {
-    subject.starts_with(STORE.as_bytes())
-        || subject.starts_with(EDGE.as_bytes())
-        || subject == STATE.as_bytes()
+    is_store_traffic(subject) || subject == STATE.as_bytes()
+}
+
+/// Whether this subject carries messages to or from a store.
+#[inline]
+pub fn is_store_traffic(subject: &[u8]) -> bool {
+    subject.starts_with(b"$MQTT.")
+        && (subject.starts_with(STORE.as_bytes()) || subject.starts_with(EDGE.as_bytes()))
 }
 
 /// Whether a header block may have [`CAPTURED`] in effect. That of every message from a device begins like this.
@@ -185,6 +225,11 @@ pub fn subject_hash(subject: &[u8]) -> u32 {
     crc32fast::hash(subject)
 }
 
+fn read_origin(block: &[u8]) -> Option<u64> {
+    let digits = std::str::from_utf8(headers::get(block, ORIGIN)?).ok()?;
+    u64::from_str_radix(digits, 16).ok()
+}
+
 fn origin_of(queue: &[u8], subject: &[u8]) -> u64 {
     u64::from(crc32fast::hash(queue)) << 32 | u64::from(subject_hash(subject))
 }
@@ -203,6 +248,18 @@ mod tests {
         assert_eq!(without_capture_mark(only, b"hi"), Some((0, b"hi".to_vec())));
         assert_eq!(without_capture_mark(plain, b"hi"), None);
         assert_eq!(without_capture_mark(b"", b"hi"), None);
+    }
+
+    #[test]
+    fn a_stamp_and_an_address_name_their_store() {
+        let tag = StoreTag::new(7);
+        let stamped = StoreQueue::new(7).stamp(b"a", b"");
+        assert_eq!(StoreTag::of_copy(b"a", &stamped), Some(tag));
+        assert_eq!(StoreTag::of_copy(b"mapped.a", &stamped), None);
+        assert_eq!(StoreTag::of_copy(b"a", b""), None);
+        assert_eq!(StoreTag::of_address(tag.address().as_bytes()), Some(tag));
+        assert_eq!(StoreTag::of_address(b"$MQTT.store.hub"), None);
+        assert_ne!(StoreTag::new(8), tag);
     }
 
     #[test]
