@@ -85,6 +85,10 @@ impl Filter {
         std::iter::once(&*self.subject).chain(self.subject.strip_suffix(b".>"))
     }
 
+    pub fn matches(&self, subject: &[u8]) -> bool {
+        !self.hides(subject) && self.subjects().any(|it| subject::matches(it, subject))
+    }
+
     /// Whether a subject that one of [`Filter::subjects`] matches is hidden from this filter.
     pub fn hides(&self, subject: &[u8]) -> bool {
         subject.starts_with(b"$")

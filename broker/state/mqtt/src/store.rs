@@ -5,6 +5,7 @@ pub(crate) mod exchange;
 mod import;
 pub(crate) mod listing;
 pub mod log;
+pub mod merge;
 pub mod record;
 
 use std::collections::VecDeque;
