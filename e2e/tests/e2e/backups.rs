@@ -7,6 +7,7 @@ mod jobs;
 mod largest;
 mod lost_objects;
 mod managed;
+mod mqtt;
 mod policies;
 mod publishers;
 mod races;

@@ -18,13 +18,14 @@ use serde_json::{Map, Value, json};
 const ASSETS: &str = include_str!("../../applications/clients/declarations/settings.json");
 const KEYS: &str = include_str!("../../../broker/state/jetstream-api/src/keys.rs");
 /// The keys that are not settings, because only the operator and the brokers write them.
-const RECORDS: [&str; 6] = [
+const RECORDS: [&str; 7] = [
     "weir.dev/owner",
     "weir.dev/applied",
     "weir.dev/policy",
     "weir.dev/policy-keys",
     "weir.dev/policy-error",
     "weir.dev/policy-overridden",
+    "weir.dev/restored-from",
 ];
 
 type Metadata = HashMap<String, String>;

@@ -16,7 +16,7 @@ const DEPTH_MAX: usize = 32;
 /// The limit on reads of one stream. If messages still move into it unsaved after that many, it is reported as
 /// incomplete.
 const READS_MAX: u32 = 8;
-const MQTT_JOURNAL: &str = "$MQTT_state";
+pub(crate) const MQTT_JOURNAL: &str = "$MQTT_state";
 
 /// A stream's account, name and configuration.
 pub(crate) type Node<'a> = (&'a str, &'a str, &'a StreamConfig);

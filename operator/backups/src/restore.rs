@@ -3,6 +3,7 @@
 mod capacity;
 mod live;
 mod moment;
+mod mqtt;
 mod plan;
 mod probes;
 mod swap;
@@ -237,19 +238,32 @@ impl<'a> Restore<'a> {
             let index = self.adapted_index(step, adapt).await?;
             Ok((index, step.account.stream(&step.stream.name).await?))
         };
-        let (index, live) = repository.interruption.cancels(preparation).await?;
-        let info = match live {
-            None => self.restore(step, &index).await?,
-            Some(live) => {
-                ensure!(step.approves(&live) || !is_used(&live), GOT_MESSAGES);
-                match self.replace(step, &index, &live).await? {
-                    Some(info) => info,
-                    None => self.delete_and_restore(step, &index, &live).await?,
-                }
-            }
+        let (mut index, live) = repository.interruption.cancels(preparation).await?;
+        let info = match self.put_in_place(step, &index, live).await {
+            Ok(info) => info,
+            Err(error) if repository.interruption.has_happened() => return Err(error),
+            // Devices can create MQTT's stream at any moment up to here.
+            Err(error) => self.merge_mqtt(step, &mut index).await?.ok_or(error)?,
         };
         self.check_scheduling(step, &index).await;
         Ok(info)
+    }
+
+    /// Fails without a change if the live stream has messages and was not approved for replacement.
+    async fn put_in_place(
+        &mut self,
+        step: &Step<'_>,
+        index: &Index,
+        live: Option<StreamInfo>,
+    ) -> Result<StreamInfo> {
+        let Some(live) = live else {
+            return self.restore(step, index).await;
+        };
+        ensure!(step.approves(&live) || !is_used(&live), GOT_MESSAGES);
+        match self.replace(step, index, &live).await? {
+            Some(info) => Ok(info),
+            None => self.delete_and_restore(step, index, &live).await,
+        }
     }
 
     /// Replaces a stream that is empty, or whose safety backup the user has waived. An empty one is put back on a failure.
@@ -357,6 +371,7 @@ impl<'a> Restore<'a> {
                     None => run_id.as_str().into(),
                 };
             }
+            mqtt::mark(step, config);
             if let Some(replicas) = self.options.replicas {
                 config["num_replicas"] = replicas.into();
             }

@@ -17,6 +17,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(600);
 /// The slowest rate at which a server is expected to restore a consumer's file.
 const FILE_BYTES_PER_SECOND_MIN: usize = 1 << 20;
+/// A merge cannot outlast the freeze of the live stream, which the server ends after a minute.
+const MERGE_TIMEOUT: Duration = Duration::from_secs(90);
 const REPLACE_FIELD: &str = "weir_replace";
 /// How often, and at which interval, it is checked that a replacement is served.
 const SERVED_CHECKS_MAX: u32 = 100;
@@ -100,6 +102,37 @@ impl Download {
     }
 }
 
+/// Has the server add the live stream of MQTT's sessions to its [staged](Upload::stage) backup. After an error, the staged
+/// stream must be discarded.
+pub struct Merge {
+    client: Client,
+    subject: String,
+}
+
+impl Merge {
+    /// Precedes the freeze of the live stream.
+    pub async fn prepare(&self) -> Result<()> {
+        self.send(json!({"weir_merge": "prepare"}), COMPLETION_TIMEOUT)
+            .await
+    }
+
+    /// The live stream must be frozen at `last_seq`.
+    pub async fn complete(&self, last_seq: u64) -> Result<()> {
+        let body = json!({"weir_merge": "complete", "last_seq": last_seq});
+        self.send(body, MERGE_TIMEOUT).await
+    }
+
+    async fn send(&self, body: Value, timeout: Duration) -> Result<()> {
+        let step = Request::new()
+            .payload(body.to_string().into())
+            .timeout(Some(timeout));
+        let response = request(&self.client, &self.subject, step).await;
+        let response = response.context("the server did not confirm the merge")?;
+        parse::<Value>(&self.subject, &response).context("the server refused the merge")?;
+        Ok(())
+    }
+}
+
 /// A restore that a server is receiving. If it is not finished, it leaves no stream.
 pub struct Upload {
     client: Client,
@@ -152,6 +185,14 @@ impl Upload {
             subject: subject.context("the restore has no subject")?.to_owned(),
             extra_time: Duration::ZERO,
         })
+    }
+
+    /// For use once the upload is finished.
+    pub fn merge(&self) -> Merge {
+        Merge {
+            client: self.client.clone(),
+            subject: self.subject.clone(),
+        }
     }
 
     pub fn chunk_bytes_max(&self) -> usize {

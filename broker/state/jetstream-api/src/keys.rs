@@ -16,6 +16,8 @@ pub fn is_weir(key: &str) -> bool {
 pub const OWNER: &str = "weir.dev/owner";
 /// The hash of the configuration that the operator applied last. If it applied a pause, a space and the deadline follow.
 pub const APPLIED: &str = "weir.dev/applied";
+/// On the stream of MQTT's sessions: the backup that it was restored from.
+pub const RESTORED_FROM: &str = "weir.dev/restored-from";
 
 /// The policy of a stream or consumer.
 pub const POLICY: &str = "weir.dev/policy";
@@ -34,8 +36,6 @@ pub const DENY_PURGE: &str = "weir.dev/deny-purge";
 /// The age at which a stream's messages are archived.
 pub const ARCHIVE_AFTER: &str = "weir.archive.after";
 
-/// When a stream's segments are archived: a duration such as `1h`, or `never`.
-pub const ARCHIVE_AFTER: &str = "weir.archive.after";
 /// If this is `true`, a stream's replicas serve direct gets without contacting the leader.
 pub const STALE_READS: &str = "weir.dev/stale-reads";
 /// If this is `true`, a write inherits the TTL of the value that it replaces, and a touch extends it.

@@ -7,4 +7,5 @@ mod store;
 
 pub use capture::Capture;
 pub use capture::target::store as store_captured;
-pub use store::Stores;
+pub use store::merge::{merge, prepare_merge};
+pub use store::{Stores, is_session_store};

@@ -8,6 +8,7 @@ mod inbox;
 mod journal;
 mod legacy;
 mod log;
+pub(crate) mod merge;
 mod migration;
 mod monitor;
 mod port;
@@ -20,6 +21,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetstream::StreamConfig;
 use mqtt::limits::{STREAM, Stats};
 use mqtt::store::Listing;
 use replicas::env::Env;
@@ -41,6 +43,11 @@ const MAX_RESTART_PAUSE: Duration = Duration::from_secs(30);
 /// How long a broker may take to learn of a feature level that its peers already use.
 const LEVEL_DELAY: Duration = Duration::from_secs(5);
 
+/// A mirror or a user's own stream that happens to have the name is not a session store.
+pub fn is_session_store(config: &StreamConfig) -> bool {
+    config.name == STREAM && config.subjects.iter().any(|it| it == STATE)
+}
+
 /// The session stores that run on this server.
 #[derive(Default)]
 pub struct Stores(Registry);
@@ -55,9 +62,7 @@ impl Stores {
         role_count: u64,
     ) {
         let (account, stream) = replica.key();
-        // A mirror or a user's own stream that happens to have this name is not a session store.
-        let is_store = || replica.config().subjects.iter().any(|it| it == STATE);
-        if stream != STREAM || !is_store() {
+        if stream != STREAM || !is_session_store(&replica.config()) {
             return std::future::pending().await;
         }
         let writer = Writer {

@@ -9,6 +9,7 @@ use jetstream_api::config::StreamConfig;
 use super::capacity::{self, Consumers, Footprint};
 use super::{
     Conflict, Existing, RUN_KEY, Restore, RestoreOptions, Restored, Until, is_used, live, moment,
+    mqtt,
 };
 use crate::account::StreamInfo;
 use crate::catalog::Chosen;
@@ -54,7 +55,7 @@ pub(super) struct Step<'a> {
     pub backup_id: String,
     pub last_seq: u64,
     pub conflict: Option<Conflict>,
-    started_ns: i64,
+    pub started_ns: i64,
     /// The stream's account in the chosen backup.
     origin: String,
     pub existing: Option<StreamInfo>,
@@ -164,7 +165,16 @@ impl<'a> Restore<'a> {
             let label = format!("{}/{}", account.name, stream.name);
             let existing = live::find(account, &stream.name).await;
             let existing = existing.with_context(|| format!("stream {label}"))?;
-            let conflict = existing.as_ref().filter(|it| is_used(it));
+            let mut conflict = existing.as_ref().filter(|it| is_used(it));
+            if let Some(found) = conflict
+                && mqtt::is_mergeable(account, found, manifest.started_ns).await?
+            {
+                let note = format!(
+                    "devices have created {label} again, and it will be merged with its backup"
+                );
+                self.plan.notes.push(note);
+                conflict = None;
+            }
             if conflict.is_some() && self.options.existing == Existing::Skip {
                 skipped.push(label);
                 continue;

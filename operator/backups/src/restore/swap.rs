@@ -13,7 +13,7 @@ use crate::account::StreamInfo;
 use crate::format::Index;
 use crate::replay;
 
-const UNCHANGED: &str = "the live stream is unchanged";
+pub(super) const UNCHANGED: &str = "the live stream is unchanged";
 const NO_CAPACITY: &str = "the live stream is unchanged, and the brokers must hold both it and its replacement; add capacity, or delete the stream and restore it then";
 const CANNOT_FREEZE: &str = "the server cannot freeze the stream, so messages that arrive after its safety backup would be lost. Upgrade all brokers and let their feature level rise; or stop the stream's publishers, back it up, and use --no-safety-backup or skipSafetyBackup";
 
@@ -89,6 +89,19 @@ impl Restore<'_> {
         index: &Index,
         live: &StreamInfo,
     ) -> Result<Option<StreamInfo>> {
+        match self.upload_beside(step, index, live).await? {
+            Some(upload) => upload.finish().await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// Like [`Restore::stage`], but leaves the upload unfinished.
+    pub(super) async fn upload_beside(
+        &self,
+        step: &Step<'_>,
+        index: &Index,
+        live: &StreamInfo,
+    ) -> Result<Option<Upload>> {
         let api = &step.account.api;
         let stream = &step.stream;
         let size = replay::size_of(stream, index, step.last_seq);
@@ -105,7 +118,7 @@ impl Restore<'_> {
             step.last_seq,
             step.chunk_bytes,
         );
-        sent.await?.finish().await.map(Some)
+        sent.await.map(Some)
     }
 
     /// Freezes the live stream, and makes sure that the safety backup has all of it. Unless it `is_saved`, it must be empty.

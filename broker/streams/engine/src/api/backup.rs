@@ -4,6 +4,7 @@
 //! consumers in memory, compressed. Apart from that, neither direction keeps more than a few chunks and one message.
 
 mod interest;
+mod merge;
 mod pages;
 pub mod restore;
 pub mod send;

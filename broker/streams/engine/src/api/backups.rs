@@ -11,6 +11,7 @@ use jetstream::config::validate_restore;
 use jetstream::snapshot::Contents;
 use jetstream::{ApiError, StreamConfig, level};
 use replicas::leader::LocalStream;
+use replicas::meta::allowance::replicas_of;
 use replicas::meta::{Assignment, MetaCommand, Ownership};
 use replicas::replica::Replica;
 use replicas::replica::advisory::Transfer;
@@ -191,7 +192,12 @@ impl StreamChanges {
             None => Inherited::read(&self.env, &job.payload),
             Some(_) => Inherited::default(),
         };
-        let stream = match inherited.weir_replicas {
+        // A merge of MQTT sessions reads the live stream on the leader of the staged one.
+        let beside_live = (plan.stream(&job.account, &config.name))
+            .map(|it| it.replicas)
+            .filter(|it| it.len() as u64 == replicas_of(&config))
+            .filter(|_| mqtt_runtime::is_session_store(&config));
+        let stream = match inherited.weir_replicas.or(beside_live) {
             Some(replicas) => assignment::assign_to(&self.servers, &job.account, config, replicas),
             None => assignment::assign(&self.servers, plan, &job.account, config, Some(expected))?,
         };

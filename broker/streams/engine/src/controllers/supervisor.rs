@@ -81,7 +81,7 @@ async fn lead(
         forget_memory_consumers(&local.replica);
     }
     // A stream that awaits its backup serves nothing until the restore is complete.
-    let restored = restore::run(api, local).await;
+    let restored = restore::run(api, local, role_count).await;
     // An import gets its confirmation now, and compares the stream before a leader expires, copies or delivers anything.
     let restored = restored.filter(|_| !import::is_running(&api.cluster.env));
     import::finished(api).await;

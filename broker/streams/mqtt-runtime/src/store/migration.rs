@@ -71,6 +71,10 @@ pub(super) fn allows_journal(replica: &Arc<Replica>) -> Result<bool, Failure> {
     Ok(is_empty || (contents.journal.is_some() && contents.mark_seq.is_none()))
 }
 
+pub(super) fn has_journal(replica: &Arc<Replica>) -> Result<bool, Failure> {
+    Ok(Contents::of(&StreamLog::new(replica))?.journal.is_some())
+}
+
 /// Returns once the stream has no journal. No store may run on it meanwhile.
 pub(crate) async fn run(writer: Writer<'_>) -> Result<(), Failure> {
     let log = StreamLog::new(writer.replica);

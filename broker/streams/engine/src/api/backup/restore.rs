@@ -37,6 +37,7 @@ use replicas::replica::advisory::{self, Transfer};
 use stream_snapshot::{BackupReader, Error, Item};
 use tokio::sync::mpsc;
 
+use super::merge::Merging;
 use crate::api::{Api, consumer_limits, import};
 
 /// How long a client may be silent.
@@ -60,6 +61,8 @@ const STAGED_MAX: Duration = Duration::from_secs(15 * 60);
 pub(crate) struct Confirmation {
     replica: Arc<Replica>,
     response: Outgoing,
+    /// The subject that received the backup.
+    subject: String,
 }
 
 impl Drop for Confirmation {
@@ -71,13 +74,37 @@ impl Drop for Confirmation {
 /// On the leader of a stream that awaits its backup: completes the restore, or abandons it and never returns. The
 /// caller holds the confirmation until clients can use the stream. For a staged stream, this returns once it has
 /// replaced the live stream.
-pub(crate) async fn run(api: &Arc<Api>, local: &Arc<LocalStream>) -> Option<Confirmation> {
+pub(crate) async fn run(
+    api: &Arc<Api>,
+    local: &Arc<LocalStream>,
+    role_count: u64,
+) -> Option<Confirmation> {
     let (replica, env) = (&local.replica, &api.cluster.env);
     let confirmation = complete(api, local).await;
     if !replica.is_staged() {
         return confirmation;
     }
+    let merging = (confirmation.as_ref())
+        .filter(|_| mqtt_runtime::is_session_store(&replica.config()))
+        .map(|it| Merging::listen(&api.cluster, replica, &it.subject));
     drop(confirmation);
+    let merge = async {
+        if let Some(merging) = merging {
+            Box::pin(merging.serve(&api.cluster, replica, role_count)).await;
+        }
+        std::future::pending::<()>().await
+    };
+    tokio::select! {
+        biased;
+        () = until_swapped(api, replica) => {}
+        () = merge => {}
+    }
+    announce(env, replica, None);
+    None
+}
+
+/// Waits until a staged stream has replaced the live one. If that takes too long, it has the staged stream removed.
+async fn until_swapped(api: &Api, replica: &Replica) {
     let (staged_at, live) = (
         tokio::time::Instant::now(),
         (replica.account().to_string(), replica.name().to_string()),
@@ -90,8 +117,6 @@ pub(crate) async fn run(api: &Arc<Api>, local: &Arc<LocalStream>) -> Option<Conf
             request_removal(&api.cluster.servers, replica).await;
         }
     }
-    announce(env, replica, None);
-    None
 }
 
 /// Publishes the advisories for the new stream, the completed restore and the consumers, in that order.
@@ -152,7 +177,9 @@ async fn receive(
         memory: memory.clone(),
     });
     let listening = Listening::open(&env.bus, &account, &deliver_subject, handler);
-    let response = RestoreResponse { deliver_subject };
+    let response = RestoreResponse {
+        deliver_subject: deliver_subject.clone(),
+    };
     let response = api::respond(Verb::StreamRestore.response_name(), &response);
     api.accounts.count_request(&account, false);
     let answer = |subject: Bytes, payload: Vec<u8>| {
@@ -196,6 +223,7 @@ async fn receive(
             Some(Confirmation {
                 replica: local.replica.clone(),
                 response: Outgoing::new(reply, api::respond(create_response, &info)),
+                subject: deliver_subject,
             })
         }
         Err((reply, failure)) => {
