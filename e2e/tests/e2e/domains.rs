@@ -1,6 +1,7 @@
 //! JetStream domains across a leafnode link. `e2e/compatibility/links/domains` has the pairings with nats-server and the slow cases.
 
 mod acks;
+mod mqtt;
 mod rewinds;
 
 use std::path::Path;

@@ -2,6 +2,7 @@
 //!
 //! The `mqtt` crate has their rules as pure state machines. This code connects them to streams and to the bus.
 
+mod bridge;
 mod capture;
 mod store;
 

@@ -3,11 +3,14 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use mqtt::bridge::registered_sources;
 use replicas::tasks::Tasks;
 use tokio::sync::{Notify, mpsc};
+use wire::mqtt::StoreTag;
 
 use super::failure::Failure;
 use super::inbox::Inbox;
+use super::log::StreamLog;
 use super::monitor::Monitor;
 use super::port::Port;
 use super::registry::{LimitNames, MAX_QUEUED_REQUESTS, Registration, Registry};
@@ -37,11 +40,15 @@ pub(super) async fn serve<'a>(
     let (deletion_sender, deletions) = mpsc::channel(MAX_QUEUED_REQUESTS);
     let (survey_sender, surveys) = mpsc::channel(1);
     let requests = Requests { surveys, deletions };
+    let log = StreamLog::new(replica);
+    let sources = registered_sources(StoreTag::new(id), &log);
+    log.check()?;
     let rounds = Rounds::open(env, replica, id, inbox.clone(), requests).await?;
     let rounds = rounds.spawn(tasks);
     let registration =
         registry.register(replica, LIMIT_NAMES, listing_sender, Some(deletion_sender));
-    let port = port.unwrap_or_else(|| Port::open(env, replica.account(), id, inbox));
+    let mut port = port.unwrap_or_else(|| Port::open(env, replica.account(), id, inbox));
+    port.start_bridges(env, tasks, id, sources);
     let changed = Notify::new();
     let monitor = Monitor {
         replica,

@@ -12,9 +12,11 @@ use mqtt::store::{Eviction, RetainedUpdate, Round};
 use replicas::bus::{Handler, Outgoing, SubscriptionId};
 use replicas::env::Env;
 use replicas::replica::advisory;
-use wire::mqtt::{RETAINED, RETAINED_QUEUE, StoreQueue};
+use replicas::tasks::Tasks;
+use wire::mqtt::{RETAINED, RETAINED_QUEUE, StoreQueue, StoreTag};
 
 use super::inbox::{Frames, Inbox, Messages, Retained};
+use crate::bridge::{Bridges, MAX_PIECE_BYTES};
 
 /// A store's subscriptions on the bus, which end when this is dropped.
 pub(super) struct Port<'a> {
@@ -26,6 +28,9 @@ pub(super) struct Port<'a> {
     queue: StoreQueue,
     messages: Arc<dyn Handler>,
     listening: Vec<SubscriptionId>,
+    /// The subscription to the retained messages of other domains.
+    retained: SubscriptionId,
+    bridges: Option<Bridges>,
     interest: BTreeMap<Arc<Filter>, Vec<SubscriptionId>>,
     /// The interest of the previous store, which lasts until the next round has set its own.
     superseded: Vec<SubscriptionId>,
@@ -46,12 +51,7 @@ impl<'a> Port<'a> {
         if !env.system_account().is_empty() {
             listening.push(listen(env.system_account(), &in_system, false));
         }
-        listening.push(env.bus.subscribe_in_group(
-            &account,
-            &format!("{RETAINED}>"),
-            &format!("{RETAINED_QUEUE}{id:x}"),
-            Arc::new(Retained(inbox.clone())),
-        ));
+        let retained = listen_for_retained(env, &account, id, Arc::new(Retained(inbox.clone())));
         Port {
             env,
             account,
@@ -63,10 +63,40 @@ impl<'a> Port<'a> {
             inbox,
             queue,
             listening,
+            retained,
+            bridges: None,
             interest: BTreeMap::new(),
             superseded: Vec::new(),
             frames_sent: 0,
         }
+    }
+
+    /// Precedes the first round of a store that keeps records. `sources` are those that it has registered.
+    pub(super) fn start_bridges(
+        &mut self,
+        env: &Arc<Env>,
+        tasks: &Tasks,
+        id: u64,
+        sources: Vec<StoreTag>,
+    ) {
+        let frames = Arc::new(Frames {
+            inbox: self.inbox(),
+            is_remote: true,
+        });
+        let bridges = Bridges::start(
+            env,
+            tasks,
+            &self.account,
+            StoreTag::new(id),
+            sources,
+            frames,
+        );
+        self.sender = bridges.address();
+        self.messages = bridges.filter_copies(self.messages.clone());
+        let handler = bridges.filter_retained(Arc::new(Retained(self.inbox())));
+        let retained = listen_for_retained(env, &self.account, id, handler);
+        (env.bus).unsubscribe(std::mem::replace(&mut self.retained, retained));
+        self.bridges = Some(bridges);
     }
 
     pub(super) fn inbox(&self) -> Arc<Inbox> {
@@ -82,6 +112,9 @@ impl<'a> Port<'a> {
     /// Sends a round's output. Returns the edges that are congested.
     pub(super) fn send(&mut self, round: Round) -> Vec<u64> {
         let env = self.env;
+        if let Some(bridges) = &self.bridges {
+            bridges.follow(&round.interest);
+        }
         for (filter, is_subscribed) in round.interest {
             self.set_interest(filter, is_subscribed);
         }
@@ -118,7 +151,11 @@ impl<'a> Port<'a> {
             let subject = frame::edge_subject(event.edge);
             self.frames_sent += 1;
             let max_payload = env.bus.max_payload(account) as usize;
-            let pieces = frame::split(event.encode(), self.frames_sent, max_payload);
+            let piece_bytes = match event.is_remote {
+                true => max_payload.min(MAX_PIECE_BYTES),
+                false => max_payload,
+            };
+            let pieces = frame::split(event.encode(), self.frames_sent, piece_bytes);
             let pieces = pieces.into_iter().map(|(headers, payload)| Outgoing {
                 headers,
                 reply: Some(self.sender.clone()),
@@ -177,10 +214,20 @@ impl<'a> Port<'a> {
     }
 }
 
+fn listen_for_retained(
+    env: &Env,
+    account: &str,
+    id: u64,
+    handler: Arc<dyn Handler>,
+) -> SubscriptionId {
+    let group = format!("{RETAINED_QUEUE}{id:x}");
+    (env.bus).subscribe_in_group(account, &format!("{RETAINED}>"), &group, handler)
+}
+
 impl Drop for Port<'_> {
     fn drop(&mut self) {
         let interest = self.interest.values().flatten().chain(&self.superseded);
-        for id in interest.chain(&self.listening) {
+        for id in interest.chain(&self.listening).chain([&self.retained]) {
             self.env.bus.unsubscribe(*id);
         }
     }
