@@ -207,27 +207,28 @@ async fn a_confined_device_reaches_nothing_indirectly() {
 
 #[tokio::test]
 async fn permissions_apply_to_retained_queued_and_live_messages() {
-    let site = Site::start(&account(NO_SECRETS, "")).await;
+    let mut site = Site::start(&account(Some(""), "")).await;
     let mut admin = site.device("admin").await;
     admin
         .publish(Message::new("secret/a", "retained", 1).retained())
         .await;
 
-    // The session of a user with more rights, with a message queued.
+    // A session from when its user had more rights, with a message queued.
     let session = || Connect::new(V5, "session").persistent();
-    let mut before = site.open(session(), "admin").await;
+    let mut before = site.open(session(), "device").await;
     before.subscribe("secret/#", 1).await;
     before.receive().await;
     before.disconnect().await;
     admin.publish(Message::new("secret/a", "queued", 1)).await;
 
+    site.reconfigure(&account(NO_SECRETS, ""));
+    site.broker.logs("Reloaded server configuration").await;
     let mut device = site.open(session(), "device").await;
     assert_eq!(device.subscribe("#", 1).await, 1);
     assert_eq!(
         device.subscribe("$share/g/secret/a", 1).await,
         NOT_AUTHORIZED
     );
-    assert_eq!(device.unsubscribe(&["secret/#"]).await, [0x11]);
     let overwrite = Message::new("secret/a", "overwritten", 1).retained();
     assert_eq!(device.publish(overwrite).await, NOT_AUTHORIZED);
     for qos in 0..3 {
@@ -264,7 +265,12 @@ async fn wills_and_subscriptions_follow_the_current_permissions() {
         }
     })
     .await;
-    assert_eq!(changed.unsubscribe(&["secret/#"]).await, [0x11]);
+    changed.subscribe("open", 1).await;
+    for (topic, qos) in [("secret/a", 0), ("secret/a", 1), ("open", 1)] {
+        admin.publish(Message::new(topic, "", qos)).await;
+        assert_eq!(admin.receive().await.topic, topic);
+    }
+    assert_eq!(changed.receive().await.topic, "open");
     changed.send([0, 0]).await;
     changed.closed().await;
     site.reconfigure(&account(None, ""));

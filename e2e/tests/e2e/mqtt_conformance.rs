@@ -8,16 +8,22 @@
 //! [MQTT-1.5.4-2] [MQTT-1.5.5-1] [MQTT-2.1.3-1] [MQTT-2.2.1-2] [MQTT-2.2.2-1] [MQTT-3.2.0-1] [MQTT-3.2.2-1] [MQTT-3.2.2-6]
 //! [MQTT-3.3.1-2] [MQTT-3.3.1-4] [MQTT-3.3.2-1] [MQTT-3.3.2-2] [MQTT-3.14.0-1] [MQTT-3.14.2-2].
 
-/// Runs each case in each of its versions, on a broker with this further configuration and these options of the `mqtt` block.
+/// Runs each case in each of its versions and with each store, on a broker with this further configuration and these options of the `mqtt` block.
 macro_rules! cases {
     ($test:ident, $config:expr, $options:expr, $($case:ident: $versions:expr),+ $(,)?) => {
         #[tokio::test]
         async fn $test() {
-            let mut run = Run::start($config, $options).await;
-            $(for version in $versions {
-                run.add(stringify!($case), version, $case);
-            })+
-            run.finish().await;
+            let mut runs = Vec::new();
+            for store in [Store::Log, Store::Legacy] {
+                let mut run = Run::start(store, $config, $options).await;
+                $(for version in $versions {
+                    run.add(stringify!($case), version, $case);
+                })+
+                runs.push(run);
+            }
+            for run in runs {
+                run.finish().await;
+            }
         }
     };
 }
@@ -40,27 +46,40 @@ use tokio::task::JoinSet;
 const BOTH: [Version; 2] = [V311, V5];
 const NOTHING: [&str; 0] = [];
 
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Store {
+    Log,
+    /// It serves below feature level 6.
+    Legacy,
+}
+
 struct Run {
+    store: Store,
     broker: Broker,
     port: u16,
     cases: JoinSet<()>,
     names: HashMap<tokio::task::Id, String>,
-    _store: TempDir,
+    _files: TempDir,
 }
 
 impl Run {
-    async fn start(config: &str, options: &str) -> Run {
-        let (store, port) = (tempfile::tempdir().unwrap(), e2e::free_port());
-        let mut setup = Setup::alone("mqtt", store.path());
-        setup.extra = format!(
+    async fn start(store: Store, config: &str, options: &str) -> Run {
+        let files = tempfile::tempdir().unwrap();
+        let port = e2e::free_port();
+        let mut setup = Setup::alone("mqtt", files.path());
+        if store == Store::Legacy {
+            setup.set_jetstream_options("max_feature_level: 5");
+        }
+        setup.extra += &format!(
             "{config}\nmqtt {{\nlisten: \"127.0.0.1:{port}\"\njs_api_timeout: \"60s\"\n{options}\n}}\n"
         );
         Run {
+            store,
             broker: Broker::start(setup).await,
             port,
             cases: JoinSet::new(),
             names: HashMap::new(),
-            _store: store,
+            _files: files,
         }
     }
 
@@ -72,16 +91,18 @@ impl Run {
     ) {
         let rig = self.rig(version);
         let task = self.cases.spawn(async move { case(rig.await).await });
-        self.names
-            .insert(task.id(), format!("{name} in {version:?}"));
+        let name = format!("{name} in {version:?} with {:?}", self.store);
+        self.names.insert(task.id(), name);
     }
 
     fn rig(&self, version: Version) -> impl Future<Output = Rig> + use<> {
         let (port, nats_port) = (self.port, self.broker.setup.client_port);
+        let store = self.store;
         let prefix = format!("case{}", self.names.len());
         async move {
             let publisher = Client::connect(port, version, &format!("{prefix}publisher")).await;
             Rig {
+                store,
                 port,
                 nats_port,
                 version,
@@ -106,6 +127,7 @@ impl Run {
 
 /// One case's share of the broker. Topics and client identifiers are relative to its prefix.
 struct Rig {
+    store: Store,
     port: u16,
     nats_port: u16,
     version: Version,

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use async_nats::jetstream::stream::{Config, DiscardPolicy, SubjectTransform};
 use e2e::mqtt::{
-    Client, Connect, Message, PUBACK, PUBCOMP, PUBREC, PUBREL, Packet, Version::V5, Version::V311,
-    ack, id,
+    Client, Connect, Message, PUBACK, PUBCOMP, PUBREC, PUBREL, Packet, Properties, Version::V5,
+    Version::V311, ack, id,
 };
 use e2e::{Broker, Cluster, Setup, free_port, until};
 use tempfile::TempDir;
@@ -14,15 +14,20 @@ use tempfile::TempDir;
 const STREAM: &str = "$MQTT_state";
 /// Publishes that the writer keeps in flight.
 const WINDOW: usize = 8;
+/// The option of JetStream with which the legacy store serves.
+const LEGACY: &str = "max_feature_level: 5";
 
 async fn start() -> (Cluster, Vec<u16>, TempDir) {
+    start_with(|_| {}).await
+}
+
+async fn start_with(adjust: impl Fn(&mut Setup)) -> (Cluster, Vec<u16>, TempDir) {
     let files = tempfile::tempdir().unwrap();
     let mut setups = Cluster::setups(3, files.path());
     let ports: Vec<u16> = setups.iter().map(|_| free_port()).collect();
     for (setup, port) in setups.iter_mut().zip(&ports) {
-        setup.extra += &format!(
-            "mqtt {{ listen: \"127.0.0.1:{port}\", stream_replicas: 3, wait_for_streams: true }}\n"
-        );
+        adjust(setup);
+        setup.extra += &format!("mqtt {{ listen: \"127.0.0.1:{port}\", stream_replicas: 3 }}\n");
     }
     (Cluster::start_with(setups).await, ports, files)
 }
@@ -42,19 +47,38 @@ async fn resume(connect: Connect, ports: &[u16], first: usize) -> (Client, bool)
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_replica_keeps_the_memory_of_the_session_store_free() {
+    const FILTERS: usize = 2000;
+    const FILTER_BYTES: usize = 200;
+    let (cluster, ports, _files) = start().await;
+    let (mut device, _) = resume(Connect::new(V311, "device"), &ports, 0).await;
+    let names = Vec::from_iter((0..FILTERS).map(|it| format!("a/{it:0FILTER_BYTES$}")));
+    let filters = Vec::from_iter(names.iter().map(|name| (name.as_str(), 1)));
+    let granted = device
+        .subscribe_with(&filters, &Properties::default())
+        .await;
+    assert!(granted == [1; FILTERS]);
+    wait_until_charged(&cluster, FILTERS * FILTER_BYTES).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_replica_keeps_the_memory_of_the_legacy_store_free() {
     const TOPICS: usize = 20;
     const PAYLOAD_BYTES: usize = 100_000;
-    let (cluster, ports, _files) = start().await;
+    let (cluster, ports, _files) = start_with(|it| it.set_jetstream_options(LEGACY)).await;
     let (mut device, _) = resume(Connect::new(V311, "device"), &ports, 0).await;
     for topic in 0..TOPICS {
         let message = Message::new(&topic.to_string(), vec![b'x'; PAYLOAD_BYTES], 1);
         assert_eq!(device.publish(message.retained()).await, 0);
     }
+    wait_until_charged(&cluster, TOPICS * PAYLOAD_BYTES).await;
+}
+
+async fn wait_until_charged(cluster: &Cluster, least_bytes: usize) {
     for broker in 0..3 {
         until("the store is charged", async || {
             let name = r#"weir_account_memory_bytes{account="$G",purpose="state"}"#;
             let bytes = cluster.broker(broker).metric(name).await;
-            let is_charged = |bytes: &u64| *bytes as usize > TOPICS * PAYLOAD_BYTES;
+            let is_charged = |bytes: &u64| *bytes as usize > least_bytes;
             bytes.filter(is_charged).ok_or(bytes)
         })
         .await;
@@ -223,9 +247,7 @@ async fn acknowledged_publishes_are_in_their_streams_while_the_brokers_are_kille
 async fn a_publish_that_its_stream_refuses_is_not_acknowledged() {
     let (files, port) = (tempfile::tempdir().unwrap(), free_port());
     let mut setup = Setup::alone("one", files.path());
-    setup.extra += &format!(
-        "mqtt {{ listen: '127.0.0.1:{port}', wait_for_streams: true, js_api_timeout: 60s }}"
-    );
+    setup.extra += &format!("mqtt {{ listen: '127.0.0.1:{port}', js_api_timeout: 60s }}");
     let broker = Broker::start(setup).await;
     let context = broker.jetstream().await;
     let config = Config {
@@ -267,7 +289,7 @@ async fn the_mark_of_a_captured_publish_counts_towards_max_payload_and_does_not_
     let mut setup = Setup::alone("one", files.path());
     setup.extra += &format!(
         "max_payload: {MAX_PAYLOAD}\n\
-         mqtt {{ listen: '127.0.0.1:{port}', wait_for_streams: true, js_api_timeout: 60s }}"
+         mqtt {{ listen: '127.0.0.1:{port}', js_api_timeout: 60s }}"
     );
     let broker = Broker::start(setup).await;
     let client = e2e::raw::Client::connect(broker.setup.client_port, "").await;
@@ -303,7 +325,7 @@ async fn a_captured_publish_that_a_leafnode_repeats_is_stored_as_a_new_message()
     let mut setup = Setup::alone("one", files.path());
     setup.extra += &format!(
         "leafnodes {{ listen: '127.0.0.1:{leaf_port}' }}\n\
-         mqtt {{ listen: '127.0.0.1:{port}', wait_for_streams: true, js_api_timeout: 60s }}"
+         mqtt {{ listen: '127.0.0.1:{port}', js_api_timeout: 60s }}"
     );
     let broker = Broker::start(setup).await;
     let client = e2e::raw::Client::connect(broker.setup.client_port, "").await;
@@ -364,30 +386,43 @@ async fn sessions_move_between_brokers_and_outlive_them() {
 
 #[tokio::test]
 async fn a_journal_in_a_newer_format_is_refused_and_left_alone() {
-    let (files, port) = (tempfile::tempdir().unwrap(), free_port());
-    let broker = Broker::start(Setup {
-        extra: format!("mqtt {{ listen: \"127.0.0.1:{port}\", js_api_timeout: 100ms }}"),
-        ..Setup::alone("one", files.path())
-    })
-    .await;
-    // Clients cannot publish to the journal's subject, but a stream can be told to store under it.
+    let logged = "format 4, which needs a newer release";
+    expect_refusal_of("$MQTT.state", "\x04", logged).await;
+}
+
+#[tokio::test]
+async fn a_record_in_a_newer_format_is_refused_and_left_alone() {
+    expect_refusal_of("$MQTT.f", "\x05", "MQTT session store failed").await;
+}
+
+async fn expect_refusal_of(subject: &str, record: &'static str, logged: &str) {
+    let files = tempfile::tempdir().unwrap();
+    let port = free_port();
+    let mut setup = Setup::alone("one", files.path());
+    // The legacy store writes nothing to an empty stream.
+    setup.set_jetstream_options(LEGACY);
+    let broker = Broker::start(setup).await;
+    // Clients cannot publish to the store's subjects, but a stream can be told to store under them.
     let config = Config {
         subjects: vec!["$MQTT.state".into(), "future".into()],
         subject_transform: Some(SubjectTransform {
             source: "future".into(),
-            destination: "$MQTT.state".into(),
+            destination: subject.into(),
         }),
         ..e2e::stream_config(STREAM, 1)
     };
     let context = async_nats::jetstream::new(broker.client().await);
     e2e::create_stream(&context, &config).await;
-    let format_4 = context.publish("future", "\x04".into()).await.unwrap();
-    format_4.await.unwrap();
+    let stored = context.publish("future", record.into()).await.unwrap();
+    stored.await.unwrap();
 
-    let broker = Broker::start(broker.kill().await).await;
-    broker.logs("format 4, which needs a newer release").await;
+    let mut setup = broker.kill().await;
+    setup.extra = format!("mqtt {{ listen: \"127.0.0.1:{port}\", js_api_timeout: 100ms }}");
+    let broker = Broker::start(setup).await;
+    broker.logs(logged).await;
     let (_, answer) = Connect::new(V5, "device").try_open(port).await.unwrap();
     assert_eq!(answer.reason, 0x88, "server unavailable");
     let context = async_nats::jetstream::new(broker.client().await);
-    assert_eq!(e2e::read_stream(&context, STREAM).await.messages.len(), 1);
+    let messages = e2e::read_stream(&context, STREAM).await.messages;
+    assert_eq!(messages, [(1, record.into())]);
 }

@@ -194,7 +194,7 @@ async fn the_block_has_its_own_credentials_and_reloads_them() {
     broker.logs("Reloaded: MQTT max_ack_pending = 7").await;
     echo(&mut device).await;
     let expected = json!({"host": "127.0.0.1", "port": site.port, "tls_timeout": 2,
-        "ack_wait": 60_000_000_000_u64, "max_ack_pending": 7});
+        "ack_wait": 60_000_000_000_u64, "max_ack_pending": 7, "wait_for_streams": true});
     assert_eq!(json_page(&broker, "/varz").await["mqtt"], expected);
 
     reload(

@@ -225,16 +225,11 @@ impl Site {
                     absent.disconnect().await;
                 }
                 let mut device = connect("writer").open(self.mqtt_port).await.0;
-                let mut topics = ["a", "b", "c", "d", "e"].into_iter().cycle().take(PAYLOADS);
-                while device
-                    .publish(Message::new(
-                        topics.next().expect("a refusal"),
-                        &*payload,
-                        1,
-                    ))
-                    .await
-                    == 0
-                {}
+                // The backlogs are on disk, so they may be larger than the memory.
+                for topic in ["a", "b", "c", "d", "e"].into_iter().cycle().take(PAYLOADS) {
+                    let reason = device.publish(Message::new(topic, &*payload, 1)).await;
+                    assert!(matches!(reason, 0 | 0x97), "{reason:#x}");
+                }
             }
             Overuse::Pulls => {
                 self.hog.try_api("STREAM.CREATE.KEYS", keys()).await;

@@ -74,19 +74,30 @@ async fn a_mirror_reports_a_message_that_its_broker_is_too_small_for() {
     .await;
 }
 
-/// With default limits. Each queued message holds the identifiers of all matching subscriptions, so few are needed.
 #[tokio::test]
 #[ignore = "slow: .ci/full test-slow"]
-async fn an_mqtt_session_beyond_one_command_survives_a_checkpoint_and_a_crash() {
+async fn an_mqtt_session_beyond_one_command_survives_a_crash() {
+    crash_with_a_large_session(false).await;
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn an_mqtt_session_beyond_one_command_survives_a_legacy_checkpoint_and_a_crash() {
+    crash_with_a_large_session(true).await;
+}
+
+/// With default limits. Each queued message has the identifiers of all matching subscriptions, so few are needed.
+async fn crash_with_a_large_session(is_legacy: bool) {
     const LEVELS: u32 = 13;
     const IDENTIFIER: u32 = (1 << 28) - 1;
     const MESSAGES: usize = 32 * MIB / (4 << LEVELS);
     let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
-    let broker = Broker::start(Setup {
-        extra: format!("mqtt {{ listen: \"127.0.0.1:{port}\" }}"),
-        ..Setup::alone("one", dir.path())
-    })
-    .await;
+    let mut setup = Setup::alone("one", dir.path());
+    if is_legacy {
+        setup.set_jetstream_options("max_feature_level: 5");
+    }
+    setup.extra += &format!("mqtt {{ listen: \"127.0.0.1:{port}\" }}");
+    let broker = Broker::start(setup).await;
     let filter = |wildcards: u32| {
         let levels = (0..LEVELS).map(|level| ["a", "+"][(wildcards >> level & 1) as usize]);
         Vec::from_iter(levels).join("/")
@@ -107,11 +118,11 @@ async fn an_mqtt_session_beyond_one_command_survives_a_checkpoint_and_a_crash() 
     }
     let client = broker.client().await;
     let journal = async || api(&client, "STREAM.INFO.$MQTT_state", Value::Null).await;
-    // Overwrites make the journal obsolete, until a checkpoint replaces all of it.
+    // Overwrites make the legacy journal obsolete, until a checkpoint replaces all of it.
     let queued_seq = journal().await["state"]["last_seq"].as_u64();
     let overwrite = Message::new("other", vec![0; MIB / 2], 1).retained();
     for overwrites in 0.. {
-        if journal().await["state"]["first_seq"].as_u64() > queued_seq {
+        if !is_legacy || journal().await["state"]["first_seq"].as_u64() > queued_seq {
             break;
         }
         assert!(overwrites < 1000, "no checkpoint ends: {}", broker.log());

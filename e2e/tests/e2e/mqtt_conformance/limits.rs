@@ -7,7 +7,7 @@ const QUOTA_EXCEEDED: u8 = 0x97;
 cases! {
     of_a_session, "max_payload: 1024", "max_session_subscriptions: 3, max_queued_messages: 3, max_ack_pending: 2",
     subscriptions_are_limited: BOTH,
-    a_full_queue_keeps_its_oldest_messages: BOTH,
+    only_the_legacy_store_limits_a_queue: BOTH,
     max_ack_pending_limits_deliveries: BOTH,
     packets_are_limited: BOTH,
 }
@@ -21,6 +21,11 @@ cases! {
 cases! {
     of_an_account, "", "max_sessions: 3, max_retained_messages: 2",
     sessions_and_retained_messages_are_limited: [V5],
+}
+
+cases! {
+    of_a_backlog, "", "max_backlog_bytes: 1MB",
+    a_refused_qos_2_message_frees_its_identifier: [V5],
 }
 
 /// 5.0: [MQTT-3.1.2-29].
@@ -42,7 +47,7 @@ async fn subscriptions_are_limited(mut rig: Rig) {
     assert_eq!(rig.texts(&mut device).await, NOTHING);
 }
 
-async fn a_full_queue_keeps_its_oldest_messages(mut rig: Rig) {
+async fn only_the_legacy_store_limits_a_queue(mut rig: Rig) {
     rig.subscriber_with(rig.connect("a").persistent(), "t", 1)
         .await
         .disconnect()
@@ -53,6 +58,9 @@ async fn a_full_queue_keeps_its_oldest_messages(mut rig: Rig) {
     let mut device = rig.resume("a").await;
     for text in ["1", "2", "3"] {
         assert_eq!(device.receive().await.text(), text);
+    }
+    if rig.store == Store::Log {
+        assert_eq!(device.receive().await.text(), "4");
     }
     assert_eq!(rig.texts(&mut device).await, NOTHING);
 }
@@ -136,9 +144,12 @@ async fn sessions_and_retained_messages_are_limited(mut rig: Rig) {
         rig.retain(topic, text, 1).await;
     }
     let third = rig.message("3", "d", 2).retained().numbered(7);
-    assert_eq!(rig.publisher.publish(third.clone()).await, QUOTA_EXCEEDED);
+    let reason = rig.publisher.publish(third.clone()).await;
+    assert_eq!(reason == QUOTA_EXCEEDED, rig.store == Store::Legacy);
     rig.retain("1", "", 1).await;
-    rig.send(third).await;
+    if reason == QUOTA_EXCEEDED {
+        rig.send(third).await;
+    }
     assert_eq!(rig.retained("+").await, ["c", "d"]);
 
     for name in ["a", "b"] {
@@ -157,4 +168,26 @@ async fn sessions_and_retained_messages_are_limited(mut rig: Rig) {
         Some(3)
     );
     rig.resume("a").await;
+}
+
+/// 5.0: [MQTT-4.3.3-9].
+async fn a_refused_qos_2_message_frees_its_identifier(mut rig: Rig) {
+    rig.subscriber_with(rig.connect("absent").persistent(), "full", 1)
+        .await
+        .disconnect()
+        .await;
+    let large = rig.message("full", &"x".repeat(150 << 10), 2).numbered(7);
+    let mut reasons = Vec::new();
+    for _ in 0..12 {
+        reasons.push(rig.publisher.publish(large.clone()).await);
+    }
+    let last = if rig.store == Store::Log {
+        QUOTA_EXCEEDED
+    } else {
+        0
+    };
+    assert_eq!((reasons[0], reasons[11]), (0, last));
+    let mut device = rig.subscriber("present", "t", 2).await;
+    rig.send(rig.message("t", "new", 2).numbered(7)).await;
+    assert_eq!(device.receive().await.text(), "new");
 }

@@ -209,11 +209,8 @@ impl<'a> Run<'a> {
         }
         self.wait_for_orders(Role::Target, withheld.end() + 1, brokers)
             .await;
-        // Later messages have arrived, so none of these can still be on its way. A stored session may have queued some
-        // before it learned of its new permissions.
-        if scenario.is_imported() || scenario.delivery != Delivery::MqttStored {
-            self.assert_withheld(withheld, brokers).await;
-        }
+        // Later messages have arrived, so none of these can still be on its way.
+        self.assert_withheld(withheld, brokers).await;
     }
 
     fn receiver(&mut self, role: Role) -> &mut Receiver<'a> {

@@ -325,11 +325,19 @@ impl Scenario {
         is_login && self.withdrawal != Withdrawal::CreatorRotated
     }
 
-    /// Whether the messages that the target misses wait for it. An MQTT session belongs to its account, so it outlasts
-    /// a login, but it queues nothing that its account or permissions exclude.
+    /// Whether the messages that the target misses wait for it. An MQTT session outlasts a login and a
+    /// permission, but it queues nothing that its account does not receive.
     pub fn keeps_messages(&self) -> bool {
-        let keeps_session = matches!(self.grant, Grant::Password | Grant::UserJwt);
-        self.delivery.reads_stream() || (self.delivery == Delivery::MqttStored && keeps_session)
+        let keeps_session = matches!(
+            self.grant,
+            Grant::Permission | Grant::Password | Grant::UserJwt
+        );
+        match self.delivery {
+            Delivery::MqttStored => keeps_session,
+            // A live session ends with its connection, which only a lost permission leaves open.
+            Delivery::MqttLive => self.has_acks && self.grant == Grant::Permission,
+            other => other.reads_stream(),
+        }
     }
 
     /// The withdrawal that applies to a user, or to its account, in a phase.
