@@ -66,6 +66,35 @@ def sessions(server: Server) -> Observations:
     yield successor.session_present
 
 
+def large_backlog(server: Server) -> Observations:
+    publisher = Device(server, "publisher")
+    device = Device(server, "device", persistent=True)
+    device.subscribe("camera/#", 1)
+    device.disconnect()
+    server.await_absence()
+    # Mosquitto queues at most 1,000 messages for a session.
+    yield {publisher.publish("camera/1", f"{number:08}".encode() + bytes(100_000), 1) for number in range(800)}
+    publisher.publish("camera/1", END, 1)
+    yield [(int(it.payload[:8]), len(it.payload)) for it in Device(server, "device", persistent=True).until_end()]
+
+
+def late_subscription(server: Server) -> Observations:
+    """A message that one session keeps is not delivered to another that subscribes afterwards."""
+    publisher = Device(server, "publisher")
+    for name, topic in [("early", "t"), ("late", "other")]:
+        device = Device(server, name, persistent=True)
+        device.subscribe(topic, 1)
+        device.disconnect()
+    server.await_absence()
+    publisher.publish("t", "old", 1)
+    late = Device(server, "late", persistent=True)
+    late.subscribe("t", 1)
+    publisher.publish("t", "new", 1)
+    publisher.publish("t", END, 1)
+    for device in (late, Device(server, "early", persistent=True)):
+        yield [message.payload for message in device.until_end()]
+
+
 def redelivery(server: Server) -> Observations:
     publisher, device = Device(server, "publisher"), Device(server, "device", persistent=True, acknowledges=False)
     device.subscribe("t", 1)
@@ -214,7 +243,7 @@ def sparkplug(server: Server) -> Observations:
     yield server.run("mosquitto_sub", "-t", "$sparkplug/#", "-C", "1", "-F", "%t %r %p")
 
 
-COMMON: list[Scenario] = [qos_levels, filters, retained, sessions, wills, command_line]
+COMMON: list[Scenario] = [qos_levels, filters, retained, sessions, large_backlog, late_subscription, wills, command_line]
 VERSION_5: list[Scenario] = [
     # nats-server sends a message again only after ack_wait, not when the client reconnects.
     redelivery,
