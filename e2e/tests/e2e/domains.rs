@@ -18,13 +18,13 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 /// A TCP proxy in front of a leafnode port.
-struct Link {
-    port: u16,
+pub struct Link {
+    pub port: u16,
     is_up: watch::Sender<bool>,
 }
 
 impl Link {
-    async fn to(target: u16) -> Link {
+    pub async fn to(target: u16) -> Link {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let (is_up, state) = watch::channel(true);
@@ -47,7 +47,7 @@ impl Link {
         Link { port, is_up }
     }
 
-    fn set_up(&self, is_up: bool) {
+    pub fn set_up(&self, is_up: bool) {
         self.is_up.send_replace(is_up);
     }
 

@@ -49,6 +49,7 @@ mod mqtt_backpressure;
 mod mqtt_conformance;
 mod mqtt_devices;
 mod mqtt_failover;
+mod mqtt_fleet;
 mod mqtt_listener;
 mod mqtt_replicas;
 mod mqtt_routing;
