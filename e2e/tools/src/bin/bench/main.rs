@@ -41,6 +41,7 @@ fn main() -> ExitCode {
             growth::grow(directory.as_ref(), servers)
         }
         [mode, arguments @ ..] if mode == "mqtt" => mqtt::compare(arguments),
+        [mode, arguments @ ..] if mode == "fleet" => mqtt::fleet::measure(arguments),
         _ => Options::parse(arguments).and_then(|options| compare(&options)),
     };
     if let Err(error) = outcome {

@@ -3,6 +3,7 @@
 //! Each figure is printed as its median, with the lowest and highest of the rounds.
 
 mod devices;
+pub mod fleet;
 mod flow;
 mod server;
 
@@ -104,11 +105,21 @@ impl<const N: usize> Row<N> {
         Ok(())
     }
 
+    /// The values of one figure, in ascending order.
+    fn sorted(&self, index: usize) -> Vec<f64> {
+        let mut values: Vec<f64> = self.rounds.iter().map(|round| round[index]).collect();
+        values.sort_by(f64::total_cmp);
+        values
+    }
+
+    fn median(&self, index: usize) -> f64 {
+        self.sorted(index)[self.rounds.len() / 2]
+    }
+
     fn print(&self) {
         print!("{:<42}", self.name);
         for (index, figure) in self.figures.iter().enumerate() {
-            let mut values: Vec<f64> = self.rounds.iter().map(|round| round[index]).collect();
-            values.sort_by(f64::total_cmp);
+            let values = self.sorted(index);
             let [low, median, high] = [0, values.len() / 2, values.len() - 1].map(|at| values[at]);
             let digits = if median < 100.0 { 2 } else { 0 };
             print!("  {figure} {median:.digits$} ({low:.digits$} to {high:.digits$})");

@@ -10,6 +10,7 @@ const USAGE: &str =
        bench --train WEIR_SERVER [ROUNDS] [PART_OF_NAME ...] [OPTION ...]
        bench growth DIRECTORY SERVER ...
        bench mqtt [ROUNDS] NAME=PROGRAM ... [CASE ...]
+       bench fleet NAME=PROGRAM ... [--shrink N] [--memory MIB] [CASE ...]
 
   --list          print the names of the rows, as SECTION/ROW, without running them
   --published     run the rows of docs/reference/benchmarks.md, and print its tables

@@ -90,7 +90,7 @@ async fn subscribe(port: u16, number: usize) -> Outcome<Client> {
 }
 
 /// Also says whether the session was present.
-async fn connect(port: u16, number: usize) -> Outcome<(Client, bool)> {
+pub async fn connect(port: u16, number: usize) -> Outcome<(Client, bool)> {
     let socket = TcpStream::connect(("127.0.0.1", port)).await?;
     // Closed connections in TIME_WAIT would use up the local ports.
     socket.set_zero_linger()?;

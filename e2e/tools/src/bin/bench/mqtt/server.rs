@@ -36,31 +36,11 @@ impl Server {
     /// Storage is each server's default: Weir fsyncs before it acknowledges, nats-server writes files and fsyncs every two
     /// minutes, and Mosquitto keeps everything in memory. Limits are raised where they would refuse the work.
     pub fn start(kind: Kind, program: &str) -> Outcome<Server> {
-        Server::start_with(kind, program, "")
-    }
-
-    /// With a file stream that captures the topic. Weir acknowledges a publish when the stream has it; nats-server cannot.
-    pub fn start_capturing(kind: Kind, program: &str, topic: &str) -> Outcome<Server> {
-        let mqtt = match kind {
-            Kind::Weir => ", wait_for_streams: true",
-            _ => "",
-        };
-        let server = Server::start_with(kind, program, mqtt)?;
-        runtime()?.block_on(async {
-            let client = e2e::connect(&[format!("127.0.0.1:{}", server.nats_port)]).await;
-            let mut config = e2e::stream_config("READINGS", 1);
-            config.subjects = vec![topic.replace('/', ".")];
-            e2e::create_stream(&async_nats::jetstream::new(client), &config).await;
-        });
-        Ok(server)
-    }
-
-    fn start_with(kind: Kind, program: &str, mqtt: &str) -> Outcome<Server> {
         let nats_port = e2e::free_port();
         let (dir, port) = (tempfile::tempdir()?, e2e::free_port());
         let nats = |jetstream: &str| {
             format!(
-                "server_name: bench\nlisten: \"127.0.0.1:{nats_port}\"\nmqtt {{ listen: \"127.0.0.1:{port}\"{mqtt} }}\n\
+                "server_name: bench\nlisten: \"127.0.0.1:{nats_port}\"\nmqtt {{ listen: \"127.0.0.1:{port}\" }}\n\
                  jetstream {{\nstore_dir: {:?}\n{jetstream}\n}}\n",
                 dir.path()
             )
@@ -85,6 +65,18 @@ impl Server {
             process,
             _dir: dir,
         })
+    }
+
+    /// With a file stream that captures the topic. Weir acknowledges a publish when the stream has it; nats-server cannot.
+    pub fn start_capturing(kind: Kind, program: &str, topic: &str) -> Outcome<Server> {
+        let server = Server::start(kind, program)?;
+        runtime()?.block_on(async {
+            let client = e2e::connect(&[format!("127.0.0.1:{}", server.nats_port)]).await;
+            let mut config = e2e::stream_config("READINGS", 1);
+            config.subjects = vec![topic.replace('/', ".")];
+            e2e::create_stream(&async_nats::jetstream::new(client), &config).await;
+        });
+        Ok(server)
     }
 }
 
