@@ -20,9 +20,8 @@ spec:
       # Discard the session and queue of a device that stays away for longer.
       maxSessionExpiry: 7d
       limits:
-        maxQueuedMessages: 1000
-        # Memory for each account's sessions, queues and retained messages.
-        maxStateBytes: 64Mi
+        # Storage for the messages that wait for each account's devices. The default is half of the Account's.
+        maxBacklogBytes: 256Mi
 ---
 apiVersion: weir.dev/v1
 kind: Account

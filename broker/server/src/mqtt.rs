@@ -59,7 +59,10 @@ pub fn limits(configured: &MqttLimits) -> Limits {
             default.max_retained_messages,
         ),
         max_state_bytes: or(configured.max_state_bytes, default.max_state_bytes),
-        ..default
+        max_backlog_bytes: configured.max_backlog_bytes.map(|bytes| bytes as u64),
+        max_absence_ms: configured
+            .max_absence
+            .map_or(default.max_absence_ms, |time| time.as_millis() as u64),
     }
 }
 

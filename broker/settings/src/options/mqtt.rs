@@ -60,4 +60,6 @@ pub struct MqttLimits {
     pub max_queued_bytes: Option<usize>,
     pub max_retained_messages: Option<usize>,
     pub max_state_bytes: Option<usize>,
+    pub max_backlog_bytes: Option<usize>,
+    pub max_absence: Option<Duration>,
 }

@@ -24,6 +24,15 @@ impl Reader<'_> {
         self.positive(entry, size)
     }
 
+    /// A bare number has no unit and zero could mean "never". Either misreading would end sessions early, so both are errors.
+    pub fn mqtt_absence(&mut self, entry: &Entry) -> Option<Duration> {
+        let absence = self.duration_string(entry)?;
+        if absence.is_zero() {
+            return self.invalid(entry, format!("{:?} must be positive", entry.key));
+        }
+        Some(absence)
+    }
+
     fn positive(&mut self, entry: &Entry, value: i64) -> Option<usize> {
         match usize::try_from(value) {
             Ok(limit) if limit > 0 => Some(limit),

@@ -429,8 +429,13 @@ fn mqtt_is_reloaded_but_not_its_address_or_domain() {
     let texts = ["MQTT ack_wait = 1m0s", "MQTT max_ack_pending = 7"];
     let new = with("ack_wait: '1m', max_ack_pending: 7");
     check(&with(""), &new, Part::Mqtt, &texts);
-    let new = with("max_sessions: 5");
-    check(&with(""), &new, Part::Mqtt, &["MQTT limits"]);
+    for limit in [
+        "max_sessions: 5",
+        "max_backlog_bytes: 1GB",
+        "max_absence: '1h'",
+    ] {
+        check(&with(""), &with(limit), Part::Mqtt, &["MQTT limits"]);
+    }
     let new = with("authorization { token: secret }");
     check(&with(""), &new, Part::Accounts, &["MQTT authorization"]);
     for (new, text) in [

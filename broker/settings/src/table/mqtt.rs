@@ -76,9 +76,9 @@ pub const ROWS: &[Row] = &[
         section: Section::Mqtt,
         names: &["max_sessions"],
         kind: "integer",
-        default: "`1000000`",
+        default: "`10000000`",
         meaning: Meaning::Supported(
-            "Sessions per account, connected or not. This and the next five limits apply on the server that leads the session store.",
+            "Sessions per account, connected or not. This and the next seven limits apply on the server that leads the session store.",
         ),
         field: field!(mqtt.limits.max_sessions, Reader::mqtt_count),
         reload: LIMITS,
@@ -97,7 +97,9 @@ pub const ROWS: &[Row] = &[
         names: &["max_queued_messages"],
         kind: "integer",
         default: "`100000`",
-        meaning: Meaning::Supported("Messages queued or in flight per session."),
+        meaning: Meaning::Supported(
+            "Messages queued or in flight per session. It applies only below feature level 6.",
+        ),
         field: field!(mqtt.limits.max_queued_messages, Reader::mqtt_count),
         reload: LIMITS,
     },
@@ -106,7 +108,9 @@ pub const ROWS: &[Row] = &[
         names: &["max_queued_bytes"],
         kind: "size",
         default: "`64MB`",
-        meaning: Meaning::Supported("Bytes queued or in flight per session."),
+        meaning: Meaning::Supported(
+            "Bytes queued or in flight per session. It applies only below feature level 6.",
+        ),
         field: field!(mqtt.limits.max_queued_bytes, Reader::mqtt_size),
         reload: LIMITS,
     },
@@ -115,7 +119,9 @@ pub const ROWS: &[Row] = &[
         names: &["max_retained_messages"],
         kind: "integer",
         default: "`100000`",
-        meaning: Meaning::Supported("Retained messages per account."),
+        meaning: Meaning::Supported(
+            "Retained messages per account. It applies only below feature level 6.",
+        ),
         field: field!(mqtt.limits.max_retained_messages, Reader::mqtt_count),
         reload: LIMITS,
     },
@@ -125,9 +131,31 @@ pub const ROWS: &[Row] = &[
         kind: "size",
         default: "`512MB`",
         meaning: Meaning::Supported(
-            "Memory for an account's sessions, queued messages and retained messages.",
+            "Memory for an account's sessions and subscriptions. Below feature level 6, queued and retained messages count too.",
         ),
         field: field!(mqtt.limits.max_state_bytes, Reader::mqtt_size),
+        reload: LIMITS,
+    },
+    Row {
+        section: Section::Mqtt,
+        names: &["max_backlog_bytes"],
+        kind: "size",
+        default: "half of the account's file storage",
+        meaning: Meaning::Supported(
+            "Storage of an account's session store at which publishes that would add to a backlog are refused.",
+        ),
+        field: field!(mqtt.limits.max_backlog_bytes, Reader::mqtt_size),
+        reload: LIMITS,
+    },
+    Row {
+        section: Section::Mqtt,
+        names: &["max_absence"],
+        kind: "duration",
+        default: r#"`"720h"`"#,
+        meaning: Meaning::Supported(
+            "While `max_backlog_bytes` is reached, sessions that have been disconnected for longer than this end, and their backlogs are deleted.",
+        ),
+        field: field!(mqtt.limits.max_absence, Reader::mqtt_absence),
         reload: LIMITS,
     },
     Row {

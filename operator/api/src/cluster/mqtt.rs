@@ -62,7 +62,7 @@ pub struct MqttListener {
     /// Default: `status.mqttWaitsByDefault`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait_for_streams: Option<bool>,
-    /// Limits on sessions, queues and retained messages. They apply to each account separately.
+    /// Limits on sessions and their backlogs. They apply to each account separately.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<MqttLimits>,
 }
@@ -71,7 +71,7 @@ pub struct MqttListener {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct MqttLimits {
-    /// Maximum number of sessions, connected or not. Default: 1000000.
+    /// Maximum number of sessions, connected or not. Default: 10000000.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_sessions: Option<u32>,
@@ -79,21 +79,31 @@ pub struct MqttLimits {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_session_subscriptions: Option<u32>,
-    /// Maximum number of messages queued or in flight for one session. Default: 100000.
+    /// Maximum number of messages queued or in flight for one session. It applies only below feature level 6. Default:
+    /// 100000.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_queued_messages: Option<u32>,
-    /// Maximum size of the messages queued or in flight for one session. Default: 64Mi.
+    /// Maximum size of the messages queued or in flight for one session. It applies only below feature level 6. Default:
+    /// 64Mi.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_queued_bytes: Option<Quantity>,
-    /// Maximum number of retained messages. Default: 100000.
+    /// Maximum number of retained messages. It applies only below feature level 6. Default: 100000.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub max_retained_messages: Option<u32>,
-    /// Maximum memory for an account's sessions, queued and retained messages, on the broker that leads its stream.
-    /// Allow for it in `resources`. Default: 512Mi.
+    /// Maximum memory for an account's sessions and subscriptions. Below feature level 6, queued and retained messages count
+    /// too. Allow for it in `resources`. Default: 512Mi.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_state_bytes: Option<Quantity>,
+    /// Storage of an account's session store at which publishes that would add to a backlog are refused. It needs brokers
+    /// of 0.5.0 or later. Default: half of the file storage that the account may use.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_backlog_bytes: Option<Quantity>,
+    /// While `maxBacklogBytes` is reached, sessions that have been disconnected for longer than this end, and their backlogs
+    /// are deleted. It needs brokers of 0.5.0 or later. Default: 30d.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_absence: Option<Duration>,
 }
 
 impl MqttListener {
@@ -108,7 +118,7 @@ impl MqttListener {
         // The configuration language has no unit for days.
         let time = |time: Option<Duration>| json!(time.map(|it| format!("{}ns", it.as_nanos())));
         let flag = |is_set: bool| json!(is_set.then_some(true));
-        let options: [(&str, Value); 14] = [
+        let options: [(&str, Value); 16] = [
             ("ack_wait", time(self.ack_wait)),
             ("max_ack_pending", json!(self.max_ack_pending)),
             ("consumer_inactive_threshold", time(self.max_session_expiry)),
@@ -132,6 +142,8 @@ impl MqttListener {
             ("max_queued_bytes", bytes(limits.max_queued_bytes)),
             ("max_retained_messages", json!(limits.max_retained_messages)),
             ("max_state_bytes", bytes(limits.max_state_bytes)),
+            ("max_backlog_bytes", bytes(limits.max_backlog_bytes)),
+            ("max_absence", time(limits.max_absence)),
         ];
         let set = options.iter().filter(|(_, value)| !value.is_null());
         set.map(|(key, value)| format!("{key}: {value}")).collect()

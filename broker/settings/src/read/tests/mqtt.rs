@@ -38,6 +38,7 @@ fn limits_of_the_session_store() {
     let options = ok("mqtt {
         max_sessions: 1, max_session_subscriptions: 2, max_queued_messages: 3
         max_queued_bytes: 4KB, max_retained_messages: 5, max_state_bytes: '6M'
+        max_backlog_bytes: 7GB, max_absence: '8h'
     }");
     let expected = MqttLimits {
         max_sessions: Some(1),
@@ -46,6 +47,8 @@ fn limits_of_the_session_store() {
         max_queued_bytes: Some(4 << 10),
         max_retained_messages: Some(5),
         max_state_bytes: Some(6 << 20),
+        max_backlog_bytes: Some(7 << 30),
+        max_absence: Some(Duration::from_secs(8 * 3600)),
     };
     assert_eq!(options.mqtt.limits, expected);
 }
@@ -61,6 +64,10 @@ fn wrong_values_are_reported() {
         ("api_timeout: -1", "JS API timeout must be a positive value"),
         ("max_sessions: 0", "\"max_sessions\" must be positive"),
         ("max_state_bytes: -1", "must be positive, got -1"),
+        ("max_backlog_bytes: 0", "must be positive, got 0"),
+        ("max_absence: '0s'", "\"max_absence\" must be positive"),
+        ("max_absence: '-1h'", "can not be negative"),
+        ("max_absence: 30", "a string like"),
         ("authorization { users: [] }", "unknown field \"users\""),
     ] {
         check_errors(&format!("mqtt {{ {option} }}"), &[error]);

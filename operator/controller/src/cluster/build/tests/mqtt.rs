@@ -32,6 +32,8 @@ fn every_field_reaches_the_brokers() {
         max_queued_bytes: Some(4 << 20),
         max_retained_messages: Some(5),
         max_state_bytes: Some(6 << 20),
+        max_backlog_bytes: Some(7 << 30),
+        max_absence: Some(Duration::from_secs(90 * 86_400)),
     };
     assert_eq!(mqtt.limits, limits);
 }
