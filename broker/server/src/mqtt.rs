@@ -85,7 +85,7 @@ pub fn varz(options: &Options) -> Map<String, Value> {
         ("tls_timeout", varz::seconds(tls_timeout)),
         ("tls_pinned_certs", json!(tls.map(|tls| &tls.pinned_certs))),
         ("js_domain", json!(configured.js_domain)),
-        ("wait_for_streams", json!(configured.wait_for_streams)),
+        ("wait_for_streams", json!(options.jetstream.enabled)),
         ("ack_wait", json!(ack_wait_ns)),
         ("max_ack_pending", json!(configured.max_ack_pending)),
         (

@@ -24,8 +24,6 @@ const CLUSTER_PORT_OFFSET: u16 = 2000;
 const MONITOR_PORT_OFFSET: u16 = 4000;
 /// The default offset of the MQTT port. It avoids 1883, where another MQTT broker on the machine may listen.
 const MQTT_PORT_OFFSET: u16 = 50;
-/// A marker file in a data directory, which means that `waitForStreams` is on by default there.
-const MQTT_WAITS_FILE: &str = "mqtt-waits-by-default";
 /// How long a broker may take to transfer leaderships and flush its data before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// The interval at which the broker processes are checked.
@@ -111,16 +109,6 @@ pub fn configured(data: &Path) -> anyhow::Result<Vec<Configured>> {
         })
     });
     brokers.collect()
-}
-
-/// The default of `waitForStreams`. It is on for a new data directory, where a marker file records that for later runs.
-pub fn mqtt_waits_by_default(data: &Path) -> anyhow::Result<bool> {
-    let marker = data.join(MQTT_WAITS_FILE);
-    if !data.join(broker_name(0)).exists() {
-        std::fs::write(&marker, "")
-            .with_context(|| format!("cannot write {}", marker.display()))?;
-    }
-    Ok(marker.exists())
 }
 
 /// Checks that all ports derived from `first_port` exist.
@@ -385,16 +373,6 @@ mod tests {
             (61_534, 3, false),
         ] {
             assert_eq!(check_port(port, replicas).is_ok(), fits, "{port}");
-        }
-    }
-
-    #[test]
-    fn only_a_new_directory_waits_for_streams_by_default() {
-        let (new, old) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        assert!(mqtt_waits_by_default(new.path()).unwrap());
-        for (data, waits) in [(new.path(), true), (old.path(), false)] {
-            std::fs::create_dir(data.join(broker_name(0))).unwrap();
-            assert_eq!(mqtt_waits_by_default(data).unwrap(), waits);
         }
     }
 

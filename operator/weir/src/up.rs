@@ -116,9 +116,7 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
     let _alone = lifetime::alone_on(&data)?;
     let environment = Environment::system();
     let keys = Directory::new(data.join("keys"));
-    let mut settings = cluster.clone().unwrap_or_default().settings;
-    let waits = brokers::mqtt_waits_by_default(&data)?;
-    settings.mqtt.wait_for_streams.get_or_insert(waits);
+    let settings = cluster.clone().unwrap_or_default().settings;
     let layout = Layout {
         data: &data,
         replicas,

@@ -27,7 +27,7 @@ pub struct Mqtt {
     pub consumer_inactive_threshold: Option<Duration>,
     pub reject_qos2_publish: bool,
     pub downgrade_qos2_subscribe: bool,
-    /// PUBACK and PUBREC wait for the stream that captures the message.
+    /// Has no effect: PUBACK and PUBREC always wait for the stream that captures the message.
     pub wait_for_streams: bool,
     pub limits: MqttLimits,
 }

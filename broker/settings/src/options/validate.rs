@@ -239,9 +239,6 @@ impl Options {
                 "mqtt requires JetStream to be enabled if running in standalone mode".into(),
             );
         }
-        if mqtt.wait_for_streams && !self.jetstream.enabled {
-            return Err("mqtt wait_for_streams requires JetStream to be enabled".into());
-        }
         let is_not_in_token = |c: char| c.is_whitespace() || c.is_control() || ".*>".contains(c);
         match &mqtt.js_domain {
             Some(domain) if domain.contains(is_not_in_token) => Err(format!(

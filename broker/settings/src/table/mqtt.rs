@@ -290,9 +290,9 @@ pub const ROWS: &[Row] = &[
         section: Section::Mqtt,
         names: &["wait_for_streams"],
         kind: "boolean",
-        default: "`false`",
-        meaning: Meaning::Supported(
-            "Send PUBACK and PUBREC only when the stream that captures the message has committed it.",
+        default: "",
+        meaning: Meaning::Ignored(
+            "PUBACK and PUBREC always wait for the stream that captures the message.",
         ),
         field: field!(mqtt.wait_for_streams, Reader::boolean),
         reload: Reload::Logged(Part::Mqtt, |new| {

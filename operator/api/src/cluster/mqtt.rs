@@ -58,8 +58,8 @@ pub struct MqttListener {
     /// Grant QoS 1 to subscriptions that ask for QoS 2.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub downgrade_qos2_subscribe: bool,
-    /// Send PUBACK and PUBREC only when the stream that captures the message has committed it.
-    /// Default: `status.mqttWaitsByDefault`.
+    /// Makes brokers before 0.5.0 send PUBACK and PUBREC only when the stream that captures the message has committed it.
+    /// Later brokers always do. Default: `status.mqttWaitsByDefault`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait_for_streams: Option<bool>,
     /// Limits on sessions and their backlogs. They apply to each account separately.

@@ -82,6 +82,7 @@ fn what_a_listener_needs() {
         ("", "", Some("requires JetStream to be enabled")),
         ("jetstream: true", "", None),
         ("leafnodes { port: -1 }", "", None),
+        ("leafnodes { port: -1 }", "wait_for_streams: true", None),
         ("leafnodes { remotes: [{url: 'nats://h:1'}] }", "", None),
         ("cluster { port: -1 }", "", Some("requires server name")),
         ("server_name: n, cluster { port: -1 }", "", None),
