@@ -179,7 +179,7 @@ definitions! {
     MQTT_SUBSCRIPTIONS: GAUGE "weir_mqtt_subscriptions" ["account"]
         "Subscriptions of all sessions.";
     MQTT_QUEUED: GAUGE "weir_mqtt_queued_messages" ["account"]
-        "Messages queued or in flight, counted once for each session.";
+        "Stored records of messages that are queued or in flight. A message counts once, or below feature level 6 once for each session.";
     MQTT_RETAINED: GAUGE "weir_mqtt_retained_messages" ["account"]
         "Retained messages.";
     MQTT_STATE_BYTES: GAUGE "weir_mqtt_state_bytes" ["account"]
@@ -187,9 +187,17 @@ definitions! {
     MQTT_REFUSED: COUNTER "weir_mqtt_refused_total" ["account", "kind"]
         "Requests refused at a limit of the session store, by kind: session, subscription, publish or retained.";
     MQTT_DROPPED: COUNTER "weir_mqtt_dropped_messages_total" ["account"]
-        "Messages not queued for a session because its queue was full.";
+        "Messages not queued for a session because its queue was full. That happens only below feature level 6.";
     MQTT_EXPIRED: COUNTER "weir_mqtt_expired_total" ["account", "kind"]
         "Expirations, by kind: message or session.";
+    MQTT_BACKLOG_BYTES: GAUGE "weir_mqtt_backlog_bytes" ["account"]
+        "Storage of the session store, as counted against max_backlog_bytes. 0 below feature level 6.";
+    MQTT_BACKLOG_LIMIT: GAUGE "weir_mqtt_backlog_limit_bytes" ["account"]
+        "Storage at which publishes that would add to a backlog are refused. 0 below feature level 6.";
+    MQTT_EVICTED: COUNTER "weir_mqtt_evicted_sessions_total" ["account"]
+        "Sessions that ended because they had been disconnected for longer than max_absence while the backlog was full.";
+    MQTT_WITHHELD: COUNTER "weir_mqtt_withheld_messages_total" ["account"]
+        "Deliveries that were kept in a session because its user lacks the permission to receive them.";
 
     // JetStream.
     API_REQUESTS: COUNTER "weir_jetstream_api_requests_total" []

@@ -24,6 +24,10 @@ const SERIES: &[Series] = &[
     (&MQTT_DROPPED, None, |it| it.dropped_messages),
     (&MQTT_EXPIRED, Some("message"), |it| it.expired_messages),
     (&MQTT_EXPIRED, Some("session"), |it| it.expired_sessions),
+    (&MQTT_BACKLOG_BYTES, None, |it| it.backlog_bytes),
+    (&MQTT_BACKLOG_LIMIT, None, |it| it.backlog_limit_bytes),
+    (&MQTT_EVICTED, None, |it| it.evicted_sessions),
+    (&MQTT_WITHHELD, None, |it| it.withheld_messages),
 ];
 
 pub(super) fn fill(mut stores: Vec<(String, Stats)>, sheet: &mut Sheet) {
@@ -38,7 +42,8 @@ pub(super) fn fill(mut stores: Vec<(String, Stats)>, sheet: &mut Sheet) {
             put(account, value(stats));
         }
         if !rest.is_empty() {
-            put(OTHER, rest.iter().map(|(_, stats)| value(stats)).sum());
+            let values = rest.iter().map(|(_, stats)| value(stats));
+            put(OTHER, values.fold(0, u64::saturating_add));
         }
     }
 }
@@ -51,6 +56,10 @@ mod tests {
     fn accounts_beyond_the_limit_are_summed() {
         let stats = Stats {
             expired_sessions: 2,
+            backlog_bytes: 3,
+            backlog_limit_bytes: 4,
+            evicted_sessions: 5,
+            withheld_messages: 6,
             ..Stats::default()
         };
         let stores = (0..MAX_ACCOUNTS + 3).map(|number| (format!("A{number}"), stats));
@@ -61,5 +70,14 @@ mod tests {
         let samples = page.lines().filter(|line| !line.starts_with('#'));
         assert_eq!(samples.count(), SERIES.len() * (MAX_ACCOUNTS + 1));
         assert!(page.contains("weir_mqtt_expired_total{account=\"other\",kind=\"session\"} 6\n"));
+        for (name, value) in [
+            ("backlog_bytes", 3),
+            ("backlog_limit_bytes", 4),
+            ("evicted_sessions_total", 5),
+            ("withheld_messages_total", 6),
+        ] {
+            let line = format!("weir_mqtt_{name}{{account=\"A0\"}} {value}\n");
+            assert!(page.contains(&line), "{line}");
+        }
     }
 }
