@@ -190,6 +190,7 @@ const SUBJECTS: &[&str] = &[
     "STREAM.RESTORE.*",
     "STREAM.MSG.>",
     "STREAM.SESSIONS.*",
+    "STREAM.SESSION.DELETE.*",
     "STREAM.PEER.>",
     "STREAM.LEADER.>",
     "STREAM.CANCEL_MOVE.*",
@@ -537,7 +538,8 @@ async fn dispatch_to_stream(
         StreamPurge => streams::purge(&api.cluster.meta, &local.replica, job).await,
         StreamMsgGet => messages::get(local, job).await,
         StreamMsgDelete => messages::delete(&local.replica, job).await,
-        StreamSessions => mqtt_sessions::list(&api.mqtt_stores, local, job, request).await,
+        StreamSessions => mqtt_sessions::list(api, local, job, request),
+        StreamSessionDelete => mqtt_sessions::delete(api, local, job, request),
         StreamLeaderStepDown | ConsumerLeaderStepDown => {
             leaders::step_down(&api.cluster.meta, &api.cluster.servers, local, job, request).await
         }

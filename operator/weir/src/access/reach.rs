@@ -327,6 +327,11 @@ impl<'a> Analysis<'a> {
                 reach.operations.push(operation);
             }
         }
+        if name == api::cluster::MQTT_STREAM
+            && self.may_call(&format!("STREAM.SESSION.DELETE.{name}"))
+        {
+            reach.operations.push("delete sessions");
+        }
         let describes = self.may_call(&format!("STREAM.INFO.{name}"));
         let rolls_up = config.allow_rollup_hdrs && !reach.write.is_empty();
         let operations = if self.is_confined {

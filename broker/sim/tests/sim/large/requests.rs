@@ -25,6 +25,7 @@ fn case(verb: Verb, config: &Value, peer: &Value) -> (&'static str, Value) {
         StreamMsgDelete => (".S", json!({"seq": 2})),
         StreamDelete | StreamSnapshot | StreamRestore | StreamSessions | StreamLeaderStepDown
         | StreamCancelMove | ConsumerNames | ConsumerList => (".S", json!({})),
+        StreamSessionDelete => (".S", json!({"client_id": "device"})),
         StreamPeerRemove | StreamPeerEvacuate => (".S", json!({"peer": peer})),
         ConsumerCreate => (".S.C", consumer("C")),
         ConsumerDurableCreate => (".S.D", consumer("D")),

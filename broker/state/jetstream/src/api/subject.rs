@@ -59,6 +59,7 @@ verbs! {
     StreamMsgGet "STREAM.MSG.GET" "stream_msg_get_response";
     StreamMsgDelete "STREAM.MSG.DELETE" "stream_msg_delete_response";
     StreamSessions "STREAM.SESSIONS" "stream_sessions_response";
+    StreamSessionDelete "STREAM.SESSION.DELETE" "stream_session_delete_response";
     StreamPeerRemove "STREAM.PEER.REMOVE" "stream_remove_peer_response";
     StreamPeerEvacuate "STREAM.PEER.EVACUATE" "stream_evacuate_peer_response";
     StreamLeaderStepDown "STREAM.LEADER.STEPDOWN" "stream_leader_stepdown_response";
@@ -324,6 +325,6 @@ mod tests {
             });
             assert!(reached, "{}", verb.name());
         }
-        assert_eq!(Verb::ALL.len(), 45);
+        assert_eq!(Verb::ALL.len(), 46);
     }
 }

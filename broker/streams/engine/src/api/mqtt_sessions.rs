@@ -1,21 +1,26 @@
-//! `STREAM.SESSIONS`: lists the MQTT sessions of an account. The leader of their stream answers.
+//! `STREAM.SESSIONS` lists the MQTT sessions of an account, and `STREAM.SESSION.DELETE` deletes one. The leader of their
+//! stream responds.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use jetstream::ApiError;
-use jetstream::api::ApiRequest;
+use jetstream::api::{ApiRequest, Verb};
 use jetstream::timestamp::Timestamp;
+use jetstream::{ApiError, keys};
 use mqtt::limits::STREAM;
-use mqtt::store::SessionSummary;
-use mqtt_runtime::Stores;
+use mqtt::store::{Listing, SessionSummary};
 use replicas::leader::LocalStream;
+use replicas::level::Feature;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 
-use super::{Handled, Job, Outcome};
+use super::{Api, Handled, Job, Outcome, policies};
 
-/// The session store lists sessions only between rounds, so it does not respond while a commit is stuck.
-const STORE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A listing reads the record of every session.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(60);
+/// A deletion waits for a commit, which does not end while the stream has no quorum.
+const DELETION_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -24,26 +29,79 @@ struct SessionsRequest {
     filter: String,
 }
 
-pub(crate) async fn list(
-    stores: &Stores,
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct DeleteRequest {
+    /// The whole client ID, or `$share/NAME/FILTER` for the backlog of a group.
+    client_id: String,
+}
+
+pub(crate) fn list(
+    api: &Arc<Api>,
     local: &LocalStream,
     job: &Job,
     request: &ApiRequest<'_>,
 ) -> Handled {
+    let group = store_group(local, request)?;
+    let SessionsRequest { filter } = job.read_if_any()?;
+    let api = api.clone();
+    Ok(Outcome::Deferred(Box::pin(async move {
+        match timeout(LISTING_TIMEOUT, api.mqtt_stores.list(group, filter)).await {
+            Ok(Some(listing)) => Outcome::respond(Verb::StreamSessions, &response(&listing)),
+            Ok(None) | Err(_) => ApiError::CLUSTER_NOT_AVAIL.into(),
+        }
+    })))
+}
+
+/// The response is sent once the deletion is committed.
+pub(crate) fn delete(
+    api: &Arc<Api>,
+    local: &LocalStream,
+    job: &Job,
+    request: &ApiRequest<'_>,
+) -> Handled {
+    let group = store_group(local, request)?;
+    let DeleteRequest { client_id } = job.read_if_any()?;
+    if client_id.is_empty() {
+        return Err(ApiError::stream_general_error("client_id is required").into());
+    }
+    if !api.cluster.env.level.has(Feature::MqttRecords) {
+        return Err(ApiError::stream_general_error(
+            "deleting a session needs feature level 6; upgrade all brokers, and remove any max_feature_level",
+        )
+        .into());
+    }
+    // It discards some of the stream's messages, so the rule for a purge applies.
+    let account = job.account.clone();
+    policies::check_allowed(&api.cluster.meta, &account, STREAM, None, keys::DENY_PURGE)?;
+    let api = api.clone();
+    Ok(Outcome::Deferred(Box::pin(async move {
+        let deletion = api.mqtt_stores.delete(group, client_id.clone());
+        let Ok(Some(deleted)) = timeout(DELETION_TIMEOUT, deletion).await else {
+            return ApiError::CLUSTER_NOT_AVAIL.into();
+        };
+        if deleted {
+            // The audit trail names the user, but not the session.
+            tracing::info!(account, ?client_id, "MQTT session deleted on request");
+        }
+        Outcome::respond(Verb::StreamSessionDelete, &json!({"deleted": deleted}))
+    })))
+}
+
+/// The group of the session store that the request names, if this server runs that store.
+fn store_group(local: &LocalStream, request: &ApiRequest<'_>) -> Result<u64, Outcome> {
     if request.stream != STREAM {
         return Err(ApiError::stream_general_error(format!("only {STREAM} has sessions")).into());
     }
-    let SessionsRequest { filter } = job.read_if_any()?;
     if local.leadership().is_none() {
         return Err(Outcome::Leaderless);
     }
-    let group = local.replica.id();
-    let listing = stores.list(group, filter);
-    let Ok(Some(listing)) = tokio::time::timeout(STORE_TIMEOUT, listing).await else {
-        return Err(ApiError::CLUSTER_NOT_AVAIL.into());
-    };
-    let stats = listing.stats;
-    let response = json!({
+    Ok(local.replica.id())
+}
+
+fn response(listing: &Listing) -> Value {
+    let stats = &listing.stats;
+    json!({
         "state": {
             "sessions": stats.sessions,
             "connected": stats.connected_sessions,
@@ -52,11 +110,14 @@ pub(crate) async fn list(
             "retained": stats.retained_messages,
             "dropped": stats.dropped_messages,
             "bytes": stats.state_bytes,
+            "backlog_bytes": stats.backlog_bytes,
+            "backlog_limit_bytes": stats.backlog_limit_bytes,
+            "evicted": stats.evicted_sessions,
+            "withheld": stats.withheld_messages,
         },
         "total": listing.total,
         "sessions": listing.sessions.iter().map(session).collect::<Vec<_>>(),
-    });
-    Ok(Outcome::respond(request.verb, &response))
+    })
 }
 
 fn session(session: &SessionSummary) -> Value {
@@ -66,6 +127,9 @@ fn session(session: &SessionSummary) -> Value {
         subscriptions.map(|(filter, qos)| json!({"filter": filter, "qos": *qos as u8}));
     json!({
         "client_id": session.client_id,
+        "user": session.user,
+        "is_group": session.is_group,
+        "withheld_subjects": session.withheld_subjects,
         "connected": session.disconnected_ms.is_none(),
         "disconnected": session.disconnected_ms.map(time),
         "expires": session.expires_ms.map(time),

@@ -80,6 +80,7 @@ pub(crate) fn is_for_stream(verb: Verb) -> bool {
             | StreamPurge
             | StreamMsgGet
             | StreamSessions
+            | StreamSessionDelete
             | StreamMsgDelete
             | ConsumerCreate
             | ConsumerDurableCreate

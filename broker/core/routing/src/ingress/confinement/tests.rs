@@ -392,3 +392,21 @@ fn a_request_that_cannot_be_checked_is_refused() {
         assert_eq!(outcome(envelope), Err(Breach::Unchecked), "{subject}");
     }
 }
+
+#[test]
+fn deleting_an_mqtt_session_needs_its_own_permission() {
+    const DELETE: &str = "$JS.API.STREAM.SESSION.DELETE.$MQTT_state";
+    let body = r#"{"client_id": "other"}"#;
+    for (allowed, is_expected) in [
+        ("$JS.API.STREAM.SESSIONS.>", false),
+        ("$JS.API.STREAM.*.$MQTT_state", false),
+        ("$JS.API.STREAM.MSG.>", false),
+        ("$JS.API.CONSUMER.>", false),
+        (DELETE, true),
+    ] {
+        let mut rules = user("own.*", &[]).rules().unwrap().clone();
+        rules.publish.allow = Some(vec![allowed.to_owned()]);
+        let is_allowed = is_admitted(&Permissions::new(rules), DELETE, body);
+        assert_eq!(is_allowed, is_expected, "{allowed}");
+    }
+}
