@@ -53,6 +53,7 @@ mod mqtt_fleet;
 mod mqtt_listener;
 mod mqtt_replicas;
 mod mqtt_routing;
+mod mqtt_sessions;
 mod neighbours;
 mod ordering_tools;
 mod oversized;

@@ -30,6 +30,7 @@ pub use observation::{
     Unreachable,
 };
 pub use streams::of_stream;
+pub use text::{bytes, printable};
 
 /// Findings of one check that are listed. The others are counted.
 const FINDINGS_PER_CHECK_MAX: usize = 20;

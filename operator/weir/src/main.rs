@@ -26,6 +26,7 @@ mod local_status;
 mod logins;
 mod manifests;
 mod migrate;
+mod mqtt_session;
 mod notice;
 mod operations;
 mod output;
@@ -117,6 +118,13 @@ enum Command {
         #[command(subcommand)]
         command: Box<policy::Command>,
     },
+    /// List the MQTT sessions that hold most messages, or delete one.
+    MqttSession {
+        #[command(flatten)]
+        output: Output,
+        #[command(subcommand)]
+        command: Box<mqtt_session::Command>,
+    },
     /// Print a shell completion script.
     Completions {
         /// The shell to complete for.
@@ -190,6 +198,10 @@ async fn run(command: Command) -> anyhow::Result<()> {
         Command::Policy { output, command } => {
             output.select();
             policy::run(*command).await
+        }
+        Command::MqttSession { output, command } => {
+            output.select();
+            mqtt_session::run(*command).await
         }
         Command::Completions { shell } => completions(shell),
     }
