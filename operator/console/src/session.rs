@@ -16,6 +16,8 @@ use crate::query::Query;
 
 /// Longer than the 4 s for which nats-server collects a listing from stream leaders.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longer than the 60 s after which a broker gives up a listing of MQTT sessions.
+const MQTT_LISTING_TIMEOUT: Duration = Duration::from_secs(65);
 /// How long the other servers are waited for after the first has answered.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(1);
 const REQUESTS_IN_FLIGHT_MAX: usize = 16;
@@ -151,11 +153,15 @@ impl Session {
         let body = query.body().to_string();
         let sent = client.publish_with_reply(subject.clone(), inbox.clone(), body.into());
         sent.await.map_err(unavailable)?;
+        let timeout = match query {
+            Query::MqttSessions(..) => MQTT_LISTING_TIMEOUT,
+            _ => REQUEST_TIMEOUT,
+        };
         Ok(Replies {
             subject,
             inbox,
             messages,
-            timeout: self.login.settings.timeout.unwrap_or(REQUEST_TIMEOUT),
+            timeout: self.login.settings.timeout.unwrap_or(timeout),
             violations,
         })
     }

@@ -114,6 +114,7 @@ test("MQTT sessions are listed with their queues, also while their devices are o
   await shows(
     page,
     /Sessions\s+2\s+1 connected/,
+    /Storage\s+[\d.]+ \w+\s+of [\d.]+ \w+/,
     /valve-1\s+offline\s+for \d+ \w+\s+commands\/1\/# \(QoS 1\)\s+2\s+0\s[^]*never\s+sensor-7\s+connected\s+config\/\+\/interval/,
     /Connected devices[^]*sensor-7\s+mqtt/,
   );

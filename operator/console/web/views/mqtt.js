@@ -2,15 +2,20 @@
 
 import { get } from "../api.js";
 import { badge, h, inline, label, patch, section, tile } from "../dom.js";
-import { age, bytes, count, roughly } from "../format.js";
+import { age, bytes, count, counted, roughly } from "../format.js";
 import { table } from "../table.js";
 import { connectionTable } from "./connections.js";
 
 /**
- * @import {MqttSession} from "../api.js"
+ * @import {MqttSession, MqttState} from "../api.js"
  * @import {Place, View} from "../dom.js"
  * @import {Column} from "../table.js"
  */
+
+/** A listing reads every session, so it is shown for this many times as long as it took before it is requested again. */
+const REST_FACTOR = 4;
+/** The part of the backlog's limit from which the alert fires. */
+const BACKLOG_HIGH = 0.5;
 
 /** @param {MqttSession} row */
 function filters({ subscriptions, num_subscriptions: total }) {
@@ -24,19 +29,42 @@ function expiry({ connected, expires }) {
   return expires ? `in ${roughly((Date.parse(expires) - Date.now()) / 1000)}` : "never";
 }
 
+/** @param {MqttSession} row */
+function clientId({ client_id: id, has_will: hasWill, withheld_subjects: withheld = 0 }) {
+  const name = h("strong", {}, label(id));
+  return inline(name, hasWill && badge("plain", "will"), withheld > 0 && badge("warn", `${counted(withheld, "topic")} withheld`));
+}
+
+/** @param {MqttSession} row */
+function presence({ is_group: isGroup, disconnected }) {
+  if (isGroup) return badge("plain", "shared subscription");
+  return disconnected ? inline(badge("warn", "offline"), `for ${age(disconnected)}`) : badge("good", "connected");
+}
+
+/**
+ * No tile below feature level 6, where the store has no such limit.
+ * @param {MqttState} state
+ */
+function storage({ backlog_bytes: used = 0, backlog_limit_bytes: limit = 0, evicted = 0 }) {
+  if (limit === 0) return [];
+  const note = `of ${bytes(limit)}${evicted > 0 ? `, ${counted(evicted, "session")} evicted` : ""}`;
+  return [tile("Storage", bytes(used), evicted > 0 || used >= limit * BACKLOG_HIGH ? badge("warn", note) : note)];
+}
+
 /** @type {Column<MqttSession>[]} */
 const COLUMNS = [
-  { title: "Client id", text: (row) => row.client_id, cell: (row) => inline(h("strong", {}, label(row.client_id)), row.has_will && badge("plain", "will")) },
+  { title: "Client id", text: (row) => row.client_id, cell: clientId },
   {
     title: "State",
     isLeft: true,
     number: (row) => (row.disconnected ? Date.now() - Date.parse(row.disconnected) : -1),
-    cell: (row) => (row.disconnected ? inline(badge("warn", "offline"), `for ${age(row.disconnected)}`) : badge("good", "connected")),
+    cell: presence,
   },
   { title: "Subscriptions", cell: (row) => h("span", { class: "mono muted prose" }, filters(row) || "–") },
   { title: "Queued", number: (row) => row.queued, cell: (row) => count(row.queued) },
   { title: "In flight", number: (row) => row.in_flight, cell: (row) => count(row.in_flight) },
   { title: "Size", number: (row) => row.bytes, cell: (row) => bytes(row.bytes) },
+  { title: "User", cell: (row) => (row.user ? label(row.user) : "–") },
   { title: "Expires", cell: expiry },
 ];
 
@@ -47,8 +75,16 @@ const COLUMNS = [
 export function mqtt({ account }) {
   const tiles = h("div", { class: "tiles" });
   const sessions = table({ title: "Sessions", columns: COLUMNS, sortBy: "Queued", empty: "No sessions.", isFilteredByServer: true });
+  /** @type {{text: string, until: number, found: ?{state: MqttState, total: number, sessions: MqttSession[]}} | undefined} */
+  let latest;
   const sessionPart = section([tiles, sessions.element], async () => {
-    const found = await get("mqtt-sessions", { account, text: sessions.filter() });
+    const text = sessions.filter();
+    if (!latest || latest.text !== text || Date.now() >= latest.until) {
+      const began = Date.now();
+      const listing = await get("mqtt-sessions", { account, text });
+      latest = { text, found: listing, until: Date.now() + (Date.now() - began) * REST_FACTOR };
+    }
+    const { found } = latest;
     sessions.update(found?.sessions ?? []);
     sessions.element.hidden = !found;
     if (!found) {
@@ -61,6 +97,7 @@ export function mqtt({ account }) {
       tile("Subscriptions", count(state.subscriptions), null),
       tile("Queued", count(state.queued), state.dropped > 0 ? badge("warn", `${count(state.dropped)} dropped`) : "with those in flight"),
       tile("Retained", count(state.retained), "messages"),
+      ...storage(state),
       tile("Memory", bytes(state.bytes), null),
     ]);
     return rows.length < total ? [`Showing the ${count(rows.length)} of ${count(total)} sessions with the longest queues. The filter searches all client ids.`] : [];
