@@ -305,14 +305,24 @@ groups:
           summary: Broker {{ $labels.pod }} has no gateway link to cluster {{ $labels.gateway }}
           description: Messages published on this broker do not reach that cluster. /gatewayz on its monitoring port shows the last error.
           runbook_url: docs/on-call/troubleshooting.md#weirgatewaydown
+      - alert: WeirMqttBacklogHigh
+        # The limit is 0 below feature level 6.
+        expr: max by (namespace, cluster, account) (weir_mqtt_backlog_bytes / (weir_mqtt_backlog_limit_bytes > 0)) >= 0.5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: MQTT sessions of account {{ with printf "weir_account_info{account=%q}" $labels.account | query }}{{ first . | label "name" }}{{ else }}{{ $labels.account }}{{ end }} have used {{ $value | humanizePercentage }} of their storage
+          description: At 100%, publishes for offline or slow devices are refused, and long-absent sessions end. "weir mqtt-session list" and the leader's log name the sessions that hold most.
+          runbook_url: docs/on-call/troubleshooting.md#weirmqttbackloghigh
       - alert: WeirMqttLimitReached
         expr: |
           sum by (namespace, cluster, account) (increase(weir_mqtt_refused_total[10m])) > 0
           or sum by (namespace, cluster, account) (increase(weir_mqtt_dropped_messages_total[10m])) > 0
+          or sum by (namespace, cluster, account) (increase(weir_mqtt_evicted_sessions_total[10m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: MQTT requests of account {{ with printf "weir_account_info{account=%q}" $labels.account | query }}{{ first . | label "name" }}{{ else }}{{ $labels.account }}{{ end }} were refused, or its messages dropped
-          description: The account reached an MQTT limit. weir_mqtt_refused_total and weir_mqtt_dropped_messages_total show which.
+          summary: MQTT requests of account {{ with printf "weir_account_info{account=%q}" $labels.account | query }}{{ first . | label "name" }}{{ else }}{{ $labels.account }}{{ end }} were refused, or its messages or sessions dropped
+          description: The account reached an MQTT limit. weir_mqtt_refused_total, weir_mqtt_evicted_sessions_total and weir_mqtt_dropped_messages_total show which.
           runbook_url: docs/on-call/troubleshooting.md#weirmqttlimitreached
       - alert: WeirOriginFailing
         expr: max by (namespace, cluster, account, stream, origin) (weir_stream_origin_failing) == 1

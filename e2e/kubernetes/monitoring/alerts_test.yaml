@@ -312,6 +312,26 @@ tests:
         eval_time: 15m
         exp_samples:
           - {labels: '{account="b"}', value: 1}
+  - name: an MQTT backlog alerts from half of its limit, also across a change of leader, and evictions alert at once
+    interval: 1m
+    input_series:
+      - {series: 'weir_mqtt_backlog_bytes{pod="c-0", account="half"}', values: "50x3 stale"}
+      - {series: 'weir_mqtt_backlog_limit_bytes{pod="c-0", account="half"}', values: "100x3 stale"}
+      - {series: 'weir_mqtt_backlog_bytes{pod="c-1", account="half"}', values: "_x4 50x6"}
+      - {series: 'weir_mqtt_backlog_limit_bytes{pod="c-1", account="half"}', values: "_x4 100x6"}
+      - {series: 'weir_mqtt_backlog_bytes{pod="c-0", account="below"}', values: "49x10"}
+      - {series: 'weir_mqtt_backlog_limit_bytes{pod="c-0", account="below"}', values: "100x10"}
+      - {series: 'weir_mqtt_backlog_bytes{pod="c-0", account="drained"}', values: "100x3 1x6"}
+      - {series: 'weir_mqtt_backlog_limit_bytes{pod="c-0", account="drained"}', values: "100x10"}
+      - {series: 'weir_mqtt_evicted_sessions_total{pod="c-0", account="drained"}', values: "0x3 2x6"}
+      - {series: 'weir_mqtt_backlog_bytes{pod="c-0", account="level5"}', values: "0x10"}
+      - {series: 'weir_mqtt_backlog_limit_bytes{pod="c-0", account="level5"}', values: "0x10"}
+    promql_expr_test:
+      - expr: 'count by (alertname, account) (ALERTS{alertstate="firing", alertname=~"WeirMqtt.*"})'
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="WeirMqttBacklogHigh", account="half"}', value: 1}
+          - {labels: '{alertname="WeirMqttLimitReached", account="drained"}', value: 1}
   - name: a schedule alerts once its deadline has passed, and not while backups move the deadline
     interval: 1m
     input_series:

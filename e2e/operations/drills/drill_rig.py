@@ -17,6 +17,7 @@ from monitoring import get
 Spec = dict[str, Any]
 WEIR = os.environ["WEIR"]
 MONITOR_OFFSET = 4000
+MQTT_OFFSET = 5
 VOLUME_MIB = 512
 REQUEST_TIMEOUT = 5
 
@@ -44,8 +45,22 @@ class Rig(contextlib.ExitStack):
         for name in ("app", "admin"):
             self.patch("User", name, {"accountRef": {"name": "shop"}})
         self.add_stream("orders", subjects=["orders.>"])
-        flags = [f"--data={self.data}", f"--port={port}", f"--replicas={brokers}", "--mqtt-port=0", "--no-console"]
-        self.up = Process(directory / "up.log", [WEIR, "up", directory / "manifests.yaml", *flags])
+        self.up = self.up_process(mqtt_port=0)
+
+    def up_process(self, mqtt_port: int) -> Process:
+        flags = [
+            f"--data={self.data}",
+            f"--port={self.port}",
+            f"--replicas={len(self.monitors)}",
+            f"--mqtt-port={mqtt_port}",
+            "--no-console",
+        ]
+        return Process(self.directory / "up.log", [WEIR, "up", self.directory / "manifests.yaml", *flags])
+
+    def serve_mqtt(self) -> int:
+        """Returns the MQTT port of weir-0. Call it before `start`."""
+        self.up = self.up_process(self.port + MQTT_OFFSET)
+        return self.port + MQTT_OFFSET
 
     def patch(self, kind: str, name: str, spec: Spec) -> None:
         """Creates or changes a resource."""

@@ -1,6 +1,7 @@
 """The incidents. Each starts its rig, causes the fault, and yields; when it is resumed, it follows the runbook."""
 
 import contextlib
+import json
 import os
 import signal
 from collections.abc import Callable, Iterator
@@ -9,6 +10,7 @@ from dataclasses import dataclass
 from weirkit import Client, until
 
 from application import acknowledge, publish, reject, worker
+from device import abandon_session
 from drill_rig import Rig
 from runbook import follow, shell
 
@@ -193,6 +195,26 @@ def full_memory_quota(rig: Rig) -> Course:
     rig.run(add_subjects)
     yield
     follow(rig, "WeirQuotaNearlyFull", block=2, NEW_MAX_STATE="256Mi")
+
+
+@incident("WeirMqttBacklogHigh", "MqttBacklogHigh", "mqtt_backlog_bytes")
+def retired_mqtt_device(rig: Rig) -> Course:
+    # Sessions may use half of it.
+    rig.patch("Account", "shop", {"jetstreamLimits": {"fileStore": "64Mi"}})
+    rig.patch("User", "device", {"accountRef": {"name": "shop"}, "authMethod": "Bearer"})
+    port = rig.serve_mqtt()
+    rig.start()
+    abandon_session(port, (rig.data / "keys/users/default/device.jwt").read_text().strip(), "retired", "firmware")
+    client = rig.connect("admin")
+    with client.socket:
+        sid, inbox = client.inbox()
+        for _ in range(80):
+            client.publish("firmware", os.urandom(256 * KIB), inbox, [("Nmqtt-Pub", 1), ("Nmqtt-Confirm", "true")])
+            confirmation = json.loads(client.receive(sid).payload)
+            assert confirmation.get("sessions") == 1, confirmation
+    yield
+    follow(rig, "WeirMqttBacklogHigh")
+    follow(rig, "WeirMqttBacklogHigh", block=1, CLIENT_ID="retired")
 
 
 def fill_store(rig: Rig) -> None:

@@ -13,6 +13,8 @@ use crate::{Check, Finding, Observation, Sample};
 pub const RECENT_SECONDS_MAX: f64 = 45.0;
 /// The fraction at which a quota counts as nearly full. The alerts use the same threshold.
 const QUOTA_NEARLY_FULL: f64 = 0.8;
+/// The same for the storage of MQTT sessions. A backlog is reported earlier, because only its devices can drain it.
+const MQTT_BACKLOG_HIGH: f64 = 0.5;
 const CERTIFICATE_SECONDS_MIN: f64 = 14.0 * 86_400.0;
 /// The least waiting time that is reported, in seconds per second, summed over an account's connections.
 const WAITING_MIN: f64 = 0.1;
@@ -47,14 +49,20 @@ pub fn examine(observation: &Observation) -> Vec<Finding> {
     );
     quotas.sort_by(|a, b| part(b).total_cmp(&part(a)));
     let mut reported = std::collections::BTreeSet::new();
-    quotas
-        .retain(|it| part(it) >= QUOTA_NEARLY_FULL && reported.insert((&it.account, &it.resource)));
+    quotas.retain(|it| part(it) >= threshold(it) && reported.insert((&it.account, &it.resource)));
     found.extend(quotas.into_iter().map(|usage| quota(observation, usage)));
     found
 }
 
 fn part(usage: &Usage) -> f64 {
     usage.used as f64 / usage.limit as f64
+}
+
+fn threshold(usage: &Usage) -> f64 {
+    match usage.resource.as_str() {
+        diagnostics::MQTT_BACKLOG => MQTT_BACKLOG_HIGH,
+        _ => QUOTA_NEARLY_FULL,
+    }
 }
 
 fn about(account: &str, check: Check, title: &str, evidence: String) -> Finding {
@@ -85,6 +93,13 @@ fn refusal_of(resource: &str) -> &str {
 }
 
 fn quota(observation: &Observation, usage: &Usage) -> Finding {
+    if usage.resource == diagnostics::MQTT_BACKLOG {
+        let (check, title) = match part(usage) < FULL {
+            true => (Check::MqttBacklogHigh, "MQTT backlog high"),
+            false => (Check::MqttBacklogFull, "MQTT backlog full"),
+        };
+        return about(&usage.account, check, title, describe(usage));
+    }
     let events = observation.reports().flat_map(|report| &report.events);
     let refusals = events.filter(|it| {
         it.account == usage.account

@@ -59,6 +59,7 @@ checks! {
     Expired Critical "weircertificateexpiry" "Renew it.";
     StoreFull Critical "weirstorenearlyfull" "Raise max_file_store or max_memory_store. Otherwise delete messages that you no longer need.";
     QuotaFull Critical "weirquotanearlyfull" "Raise the account's limit. Otherwise free what it no longer needs.";
+    MqttBacklogFull Critical "weirmqttbackloghigh" "Find the sessions that hold most with weir mqtt-session list, and bring their devices back or raise max_backlog_bytes. Delete the sessions of retired devices.";
     DiskSlow Warning "weirdiskslow" "Move the broker to a faster volume or node, or reduce the writes.";
     ArchiveSuspended Warning "weirarchivesuspended" "Restore access to the archive before the volume fills. Approve a change only if the evidence names one.";
     DataSetAside Warning "weirdatasetaside" "Export what you need with weir set-aside. Then delete it.";
@@ -94,6 +95,7 @@ checks! {
     MemoryNearlyFull Warning "weirmemorynearlyfull" "Raise the brokers' memory limit. Otherwise delete unused streams and consumers.";
     FilesNearlyExhausted Warning "weirworkrefused" "Look for leaked connections, or raise the broker's limit on open files.";
     QuotaNearlyFull Warning "weirquotanearlyfull" "Raise the account's limit. Otherwise free what it no longer needs.";
+    MqttBacklogHigh Warning "weirmqttbackloghigh" "Find the sessions that hold most with weir mqtt-session list, and bring their devices back or raise max_backlog_bytes. Delete the sessions of retired devices.";
     ExpiresSoon Warning "weircertificateexpiry" "Renew it.";
     TlsAwaitsApproval Warning "safeguards" "Prepare the clients for TLS, then annotate the Cluster with weir.dev/approve=enable-tls. To keep a listener as it is, set plaintext: true on it.";
     SharedInboxes Warning "safeguards" "Give each restricted user an inbox prefix of its own, and allow only that instead of _INBOX.>.";

@@ -193,6 +193,19 @@ fn a_full_quota_is_named_once_with_its_account_s_name() {
 }
 
 #[test]
+fn an_mqtt_backlog_is_reported_from_half_of_its_limit() {
+    let found = |used: u64| {
+        let usage =
+            json!({"account": "A", "resource": "mqtt_backlog_bytes", "used": used, "limit": 100});
+        lasting(&json!({"quotas": [usage]}))
+    };
+    assert_eq!(found(49), []);
+    assert_eq!(found(50), [Check::MqttBacklogHigh]);
+    assert_eq!(found(90), [Check::MqttBacklogHigh]);
+    assert_eq!(found(110), [Check::MqttBacklogFull]);
+}
+
+#[test]
 fn a_denied_ack_comes_before_the_stall_and_cannot_forge_a_line() {
     let denied = |age| json!({"kind": "permission", "reason": "publish", "count": 9, "age": age, "detail": "$JS.ACK.S\n\u{1b}[2J"});
     let consumer = json!({"info": {"num_pending": 5}, "stalled": 40.0});

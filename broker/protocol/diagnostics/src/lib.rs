@@ -18,6 +18,8 @@ pub const STALL_SECONDS_MIN: f64 = 30.0;
 pub const POISON_DELIVERIES_MIN: u64 = 10;
 /// Older events are not reported.
 pub const EVENT_SECONDS_MAX: f64 = 600.0;
+/// The `resource` of the quota that limits the storage of an account's MQTT sessions.
+pub const MQTT_BACKLOG: &str = "mqtt_backlog_bytes";
 
 /// Whether a stream is at one of its limits, or too close for a usual message. A limit of zero or less is none.
 pub fn is_stream_full((messages, max_msgs): (u64, i64), (bytes, max_bytes): (u64, i64)) -> bool {

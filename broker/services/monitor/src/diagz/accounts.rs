@@ -39,6 +39,9 @@ pub(super) fn fill(sources: &Sources, only: Option<&str>, report: &mut Report) {
             limit: quota.limit,
         });
     report.quotas = quotas.take(LISTED_MAX).collect();
+    let backlogs = mqtt_backlogs(sources).into_iter();
+    let backlogs = backlogs.filter(|it| is_shown(&it.account));
+    report.quotas.extend(backlogs.take(LISTED_MAX));
 
     report.events = events(sources, &shares);
     report
@@ -71,6 +74,21 @@ pub(super) fn add_names(sources: &Sources, report: &mut Report) {
         .chain(report.consumers.iter().map(|it| &it.account));
     let names = accounts.map(|account| (account.clone(), sources.account_name(account)));
     report.account_names = names.filter(|(key, name)| key != name).collect();
+}
+
+/// The storage of the MQTT session stores that this server leads, the fullest first.
+fn mqtt_backlogs(sources: &Sources) -> Vec<Usage> {
+    let stores = sources.engine().map(|engine| engine.mqtt_stats());
+    let backlogs = stores.into_iter().flatten().map(|(account, stats)| Usage {
+        account,
+        resource: diagnostics::MQTT_BACKLOG.to_owned(),
+        used: stats.backlog_bytes,
+        limit: stats.backlog_limit_bytes,
+    });
+    let mut backlogs = Vec::from_iter(backlogs.filter(|it| it.limit > 0));
+    let part = |usage: &Usage| usage.used as f64 / usage.limit as f64;
+    backlogs.sort_by(|a, b| part(b).total_cmp(&part(a)));
+    backlogs
 }
 
 fn events(sources: &Sources, shares: &[Arc<Share>]) -> Vec<Event> {
