@@ -21,7 +21,7 @@ pub struct Mqtt {
     pub max_ack_pending: Option<u16>,
     /// The domain that holds the sessions of accounts without a `default_js_domain`.
     pub js_domain: Option<String>,
-    /// Replicas of a new session store; up to three if absent.
+    /// The replicas to which a session store grows; up to three if absent.
     pub stream_replicas: Option<u64>,
     pub consumer_memory_storage: bool,
     pub consumer_inactive_threshold: Option<Duration>,

@@ -199,7 +199,9 @@ pub const ROWS: &[Row] = &[
         names: &["stream_replicas"],
         kind: "integer",
         default: "up to 3",
-        meaning: Meaning::Supported("Replicas of an account's session store when it is created."),
+        meaning: Meaning::Supported(
+            "Replicas of an account's session store. An existing store gains replicas as brokers join, but loses none.",
+        ),
         field: field!(mqtt.stream_replicas, Reader::positive_limit),
         reload: Reload::Logged(Part::Mqtt, |new| {
             format!(

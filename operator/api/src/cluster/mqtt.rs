@@ -43,8 +43,8 @@ pub struct MqttListener {
     /// asks, which for a persistent MQTT 3.1.1 session is forever.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_session_expiry: Option<Duration>,
-    /// Replicas of each account's stream `$MQTT_state`, applied when it is created. Default: 3, or the number of brokers
-    /// if that is lower.
+    /// Replicas of each account's stream `$MQTT_state`. An existing stream gains replicas, but loses none. Default: 3, or the
+    /// number of brokers if that is lower.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 5))]
     pub stream_replicas: Option<u16>,
