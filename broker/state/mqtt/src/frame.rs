@@ -18,9 +18,10 @@ use crate::session::{
 
 /// The first field of every frame. Frames of another version are ignored.
 pub(crate) const VERSION: u16 = 1;
-/// The tags of [`Op::Request`] and [`Request::Publish`].
+/// The tags of [`Op::Request`], [`Request::Publish`] and [`Request::PublishAdmitted`].
 const REQUEST_TAG: u8 = 1;
 const PUBLISH_TAG: u8 = 5;
+const PUBLISH_ADMITTED_TAG: u8 = 13;
 
 /// Where a store listens in its own account, for leafnodes without JetStream.
 pub fn account_subject(domain: &str) -> String {
@@ -70,13 +71,16 @@ impl<'a> Op<'a> {
     pub fn take_with_packed(input: &mut &'a [u8]) -> Option<(Op<'a>, Option<&'a [u8]>)> {
         if let Some(mut rest) = input.strip_prefix(&[REQUEST_TAG])
             && let Some(connection) = u64::take(&mut rest)
-            && let Some(start) = rest.strip_prefix(&[PUBLISH_TAG])
+            && let Some((&tag @ (PUBLISH_TAG | PUBLISH_ADMITTED_TAG), start)) = rest.split_first()
         {
             *input = start;
             let message = Message::take(input)?;
             let packed = &start[..start.len() - input.len()];
             let packet_id = u16::take(input)?;
-            let request = Request::Publish { message, packet_id };
+            let request = match tag {
+                PUBLISH_TAG => Request::Publish { message, packet_id },
+                _ => Request::PublishAdmitted { message, packet_id },
+            };
             return Some((Op::Request(connection, request), Some(packed)));
         }
         Some((Op::take(input)?, None))

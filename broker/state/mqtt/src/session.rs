@@ -7,7 +7,7 @@ use bytes::Bytes;
 /// A session expiry interval that never ends.
 pub const NEVER: u32 = u32::MAX;
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum QoS {
     #[default]
     AtMostOnce,
@@ -96,7 +96,7 @@ impl Filter {
     }
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct SubscriptionOptions {
     /// As granted.
     pub qos: QoS,

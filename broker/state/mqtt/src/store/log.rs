@@ -79,6 +79,12 @@ pub(super) fn prefixed(prefix: &str, subject: &[u8]) -> Vec<u8> {
     [prefix.as_bytes(), subject].concat()
 }
 
+/// The filters for the records under a prefix that the subject of a [`Filter`](crate::session::Filter) matches.
+pub(super) fn matching(prefix: &'static str, filter: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    let filters = std::iter::once(filter).chain(filter.strip_suffix(b".>"));
+    filters.map(move |filter| prefixed(prefix, filter))
+}
+
 pub fn session_subject(key: u64) -> Vec<u8> {
     format!("{SESSIONS}{key:x}").into_bytes()
 }

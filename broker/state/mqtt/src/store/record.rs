@@ -262,6 +262,54 @@ impl Session {
         }
     }
 
+    /// A group without members.
+    pub(super) fn group(filter: &Filter) -> Session {
+        let mut subscription = Subscription::default();
+        // Each member's own option applies later.
+        subscription.options.retain_as_published = true;
+        Session {
+            members: Some(Members::default()),
+            subscriptions: BTreeMap::from([(filter.clone(), subscription)]),
+            ..Session::default()
+        }
+    }
+
+    /// Counts a member of a group with its new QoS in place of its old one. Returns how many members there are.
+    pub(super) fn count_member(&mut self, old: Option<QoS>, new: Option<QoS>) -> u64 {
+        let members = self.members.get_or_insert_default();
+        let recount = |count: u64, least: QoS| {
+            let [old, new] = [old, new].map(|qos| u64::from(qos >= Some(least)));
+            count.saturating_add(new).saturating_sub(old)
+        };
+        members.all = recount(members.all, QoS::AtMostOnce);
+        members.reliable = recount(members.reliable, QoS::AtLeastOnce);
+        for subscription in self.subscriptions.values_mut() {
+            subscription.options.qos = match members.reliable {
+                0 => QoS::AtMostOnce,
+                _ => QoS::ExactlyOnce,
+            };
+        }
+        members.all
+    }
+
+    /// Whether its own cursor serves this subscription. A member's shared one is served by the group.
+    pub fn reads(&self, filter: &Filter) -> bool {
+        filter.share.is_empty() || self.members.is_some()
+    }
+
+    /// Those that it [reads](Session::reads).
+    pub fn own_subscriptions(&self) -> impl Iterator<Item = (&Filter, &Subscription)> {
+        (self.subscriptions.iter()).filter(|(filter, _)| self.reads(filter))
+    }
+
+    /// The others.
+    pub fn shared_subscriptions(&self) -> Vec<(Filter, SubscriptionOptions)> {
+        let shared = (self.subscriptions.iter()).filter(|(filter, _)| !self.reads(filter));
+        shared
+            .map(|(filter, it)| (filter.clone(), it.options))
+            .collect()
+    }
+
     /// Applies a newer note.
     pub fn advance(&mut self, progress: Progress) {
         let sent = self.listed.len().saturating_sub(progress.listed);

@@ -1,0 +1,179 @@
+//! Subscribing and unsubscribing, and the index of the present sessions and groups by filter.
+
+use subject::Sublist;
+
+use super::Store;
+use super::claims::Claim;
+use super::loaded::ENCODED_ITEM_BYTES;
+use super::log::{Log, RETAINED, matching};
+use super::record::{Key, Scan, Subscription, group_key, seq_of};
+use crate::session::{Filter, Outcome, RetainHandling, SubscriptionOptions};
+
+/// Of a filter's subject and share name together.
+const MAX_FILTER_BYTES: usize = 4096;
+/// A session with so many unfinished scans gets no second one for the same filter.
+const MAX_REPEATED_SCANS: usize = 1024;
+
+/// A subscription of a present session or group.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) struct Route {
+    pub key: Key,
+    pub options: SubscriptionOptions,
+    /// It matches no subject that begins with `$`.
+    pub hides_reserved: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Routes(pub Sublist<Route>);
+
+impl Routes {
+    fn set(&mut self, key: Key, filter: &Filter, options: SubscriptionOptions, is_routed: bool) {
+        let route = Route {
+            key,
+            options,
+            hides_reserved: filter.hides(b"$"),
+        };
+        for subject in filter.subjects() {
+            match is_routed {
+                true => self.0.insert(subject, None, route.clone()),
+                false => _ = self.0.remove(subject, None, &route),
+            }
+        }
+    }
+}
+
+impl Store {
+    pub(super) fn route(&mut self, key: Key) {
+        self.set_routes(key, true);
+    }
+
+    pub(super) fn unroute(&mut self, key: Key) {
+        self.set_routes(key, false);
+    }
+
+    fn set_routes(&mut self, key: Key, is_routed: bool) {
+        let sessions = self.sessions.get(&key).into_iter();
+        for (filter, it) in sessions.flat_map(|it| it.session.own_subscriptions()) {
+            self.steps += 1;
+            self.routes.set(key, filter, it.options, is_routed);
+        }
+    }
+
+    pub(super) fn subscribe(
+        &mut self,
+        log: &dyn Log,
+        key: Key,
+        filter: Filter,
+        options: SubscriptionOptions,
+        retained: RetainHandling,
+    ) -> Outcome {
+        let has_space = self.may_grow();
+        let max_record_bytes = self.max_record_bytes();
+        let end = self.writer.end();
+        let Some(loaded) = self.sessions.get_mut(&key) else {
+            return Outcome::Detached;
+        };
+        let old = loaded.session.subscriptions.get(&filter).copied();
+        let is_allowed = has_space
+            && loaded.session.subscriptions.len() < self.limits.max_session_subscriptions
+            && filter.size() <= MAX_FILTER_BYTES
+            && loaded.record_bytes() + filter.size() <= max_record_bytes
+            && subject::is_valid_subscribe(&filter.subject);
+        if old.is_none() && !is_allowed {
+            self.stats.refused_subscriptions += 1;
+            return Outcome::QuotaExceeded;
+        }
+        let since = old.map_or(end, |it| it.since);
+        let subscription = Subscription { options, since };
+        (loaded.session.subscriptions).insert(filter.clone(), subscription);
+        if old.is_none() {
+            loaded.text_bytes += filter.size();
+        }
+        // Many devices repeat their subscriptions whenever they connect.
+        if old != Some(subscription) {
+            self.changes.save(loaded);
+        }
+        self.changes.bytes += 2 * (ENCODED_ITEM_BYTES + filter.size());
+        if !filter.share.is_empty() {
+            self.count_member(
+                log,
+                &filter,
+                old.map(|it| it.options.qos),
+                Some(options.qos),
+            );
+            self.join(log, key, &filter, options);
+            return Outcome::Done;
+        }
+        if let Some(old) = old {
+            self.routes.set(key, &filter, old.options, false);
+        } else {
+            let claim = Claim {
+                filter: filter.subject.clone(),
+                from: since,
+                is_backlog: false,
+            };
+            self.index.claims.add(&claim);
+            loaded.footprint.claims.push(claim);
+        }
+        self.routes.set(key, &filter, options, true);
+        let scans = &mut loaded.session.progress.scans;
+        let is_scanned = match retained {
+            RetainHandling::Never => false,
+            _ if old.is_none() => true,
+            RetainHandling::IfNew => false,
+            RetainHandling::Always => {
+                scans.len() < MAX_REPEATED_SCANS || scans.iter().all(|it| it.filter != filter)
+            }
+        };
+        // Most filters match no retained message.
+        let applied_seq = self.writer.applied_seq;
+        let may_match = || {
+            let filters = Vec::from_iter(matching(RETAINED, &filter.subject));
+            self.retained_seq > applied_seq
+                || !log.subjects(&filters, 1..applied_seq + 1, 1).is_empty()
+        };
+        self.steps += 1;
+        if is_scanned && may_match() {
+            scans.push_back(Scan {
+                filter,
+                options,
+                from_seq: 1,
+                until_seq: seq_of(end),
+            });
+            self.changes.note(loaded);
+            self.ready.insert(key);
+        }
+        Outcome::Done
+    }
+
+    /// Gives up the subscription's messages that cannot be sent now.
+    pub(super) fn unsubscribe(&mut self, log: &dyn Log, key: Key, filter: &Filter) -> Outcome {
+        self.deliver_to(log, key);
+        let Some(loaded) = self.sessions.get_mut(&key) else {
+            return Outcome::Detached;
+        };
+        let Some(old) = loaded.session.subscriptions.remove(filter) else {
+            return Outcome::NotFound;
+        };
+        loaded.text_bytes -= filter.size();
+        self.changes.save(loaded);
+        if !filter.share.is_empty() {
+            self.part(key, group_key(filter));
+            self.count_member(log, filter, Some(old.options.qos), None);
+            return Outcome::Done;
+        }
+        self.routes.set(key, filter, old.options, false);
+        if !loaded.is_caught_up() {
+            loaded
+                .session
+                .progress
+                .scans
+                .retain(|it| it.filter != *filter);
+            loaded.unqueue(&mut self.writer, &mut self.queued);
+        }
+        // The withheld subjects that no subscription matches any more are dropped by that.
+        loaded.reoffer(&mut self.writer, &mut self.queued);
+        self.ready.insert(key);
+        Outcome::Done
+    }
+}

@@ -1,0 +1,93 @@
+//! The cost of an operation does not grow with the state that it does not concern.
+
+use subject::work;
+
+use super::*;
+
+/// `cost` builds state of the given size, and measures an operation beside it.
+fn assert_flat(size: usize, cost: impl Fn(&mut World, usize) -> u64) {
+    let [small, large] = [size, 10 * size].map(|it| cost(&mut World::new(Limits::default()), it));
+    assert!(
+        2 * large <= 3 * small,
+        "{small}, and {large} at ten times the size"
+    );
+}
+
+#[test]
+fn a_broadcast_to_absent_sessions_and_the_return_of_one() {
+    assert_flat(100, |world, size| {
+        world.fleet(size);
+        let writer = world.device("writer");
+        let written = world.log.written_bytes;
+        let steps = work::measure(|| {
+            world.publish(writer, message("all", "x"));
+            let device = world.device("7");
+            assert_eq!(world.drain(device), ["x"]);
+            assert_eq!(world.stored_messages(), 1);
+        });
+        steps * (world.log.written_bytes - written)
+    });
+}
+
+#[test]
+fn live_traffic_beside_a_backlog() {
+    assert_flat(50, |world, size| {
+        world.absent("away", &["old"]);
+        let device = world.device("device");
+        for _ in 0..size {
+            world.publish(device, message("old", "x"));
+        }
+        world.subscribe(device, ">", QoS::AtLeastOnce);
+        world.wait(1);
+        work::measure(|| {
+            world.publish(device, message("new", "x"));
+            world.drain(device);
+            world.wait(2);
+        })
+    });
+}
+
+#[test]
+fn the_memory_of_a_backlog() {
+    assert_flat(600, |world, size| {
+        world.absent("away", &["a"]);
+        let writer = world.device("writer");
+        for _ in 0..size {
+            let message = message("a", "x");
+            let packet_id = 1;
+            world.send(writer, Request::Publish { message, packet_id });
+        }
+        world.wait(1);
+        world.device("away");
+        world.wait(1);
+        world.store.stats().state_bytes
+    });
+}
+
+#[test]
+fn a_round_beside_idle_edges() {
+    assert_flat(10, |world, size| {
+        let links = (2..size as u64).map(|edge| Link::new(edge, 5000, 0));
+        world.links.extend(links);
+        let device = world.device("a");
+        work::measure(|| _ = world.publish(device, message("a", "x")))
+    });
+}
+
+#[test]
+fn the_most_subscriptions_of_a_session_take_few_rounds() {
+    let mut world = World::new(Limits::default());
+    let device = world.device("device");
+    let count = world.limits.max_session_subscriptions;
+    for number in 0..count {
+        world.send(
+            device,
+            subscription(&format!("d.{number}"), QoS::AtLeastOnce),
+        );
+    }
+    world.flush_links();
+    for _ in 0..10 {
+        world.run_store();
+    }
+    assert_eq!(world.store.stats().subscriptions, count as u64);
+}

@@ -1,0 +1,106 @@
+use super::permissions::drain_permitted;
+use super::*;
+use crate::binary::pack;
+use crate::session::QoS::AtLeastOnce;
+use crate::store::Importer;
+use crate::store::record::{Entry, Flight, Status, Subscription};
+
+fn import(world: &mut World, add: impl FnOnce(&mut Importer, &MemoryLog)) {
+    let mut importer = Importer::new(&world.log, world.now_ms).unwrap();
+    add(&mut importer, &world.log);
+    for commit in importer.finish() {
+        world.log.apply(commit, world.now_ms);
+    }
+    world.fail_over();
+}
+
+fn entry(importer: &mut Importer, subject: &str) -> Entry {
+    Entry {
+        position: importer.message(&pack(&message(subject, subject)), None),
+        qos: AtLeastOnce,
+        ..Entry::default()
+    }
+}
+
+fn session(id: &str, filters: &[&str], listed: &[Entry]) -> Session {
+    let subscriptions = filters
+        .iter()
+        .map(|it| match subscription(it, AtLeastOnce) {
+            Request::Subscribe {
+                filter, options, ..
+            } => (filter, Subscription { options, since: 0 }),
+            _ => unreachable!(),
+        });
+    Session {
+        client_id: id.as_bytes().into(),
+        status: Status {
+            expiry_seconds: NEVER,
+            ..Status::default()
+        },
+        subscriptions: subscriptions.collect(),
+        listed: listed.iter().cloned().collect(),
+        ..Session::default()
+    }
+}
+
+#[test]
+fn imported_queues_share_their_messages_and_precede_new_ones() {
+    let mut world = World::new(Limits::default());
+    import(&mut world, |importer, log| {
+        let [flown, secret, common, job] =
+            ["flown", "secret", "common", "job"].map(|it| entry(importer, it));
+        entry(importer, "unused");
+        importer.retained(&pack(&retained("state", "on")), None);
+        let mut first = session("first", &["new"], &[secret, common.clone()]);
+        first.progress.sent = 7;
+        first.progress.flights.push_back(Flight {
+            number: 7,
+            entry: flown,
+            is_received: false,
+        });
+        importer.session(log, first);
+        let second = session("second", &["g:job"], &[common]);
+        importer.shared(log, second.subscriptions.keys().next().unwrap(), job);
+        importer.session(log, second);
+    });
+    let writer = world.device("writer");
+    world.publish(writer, message("new", "new"));
+    assert_eq!(world.stored_messages(), 5);
+    let first = world.device("first");
+    assert!(matches!(&world.events[&first][0], Event::Deliver(it) if it.packet_id == 7));
+    assert_eq!(
+        drain_permitted(&mut world, first),
+        ["flown", "common", "new"]
+    );
+    world.check_recovery();
+    world.fail_over();
+    let [first, second] = ["first", "second"].map(|id| world.device(id));
+    assert_eq!(world.drain(first), ["secret"]);
+    let mut received = world.drain(second);
+    received.sort();
+    assert_eq!(received, ["common", "job"]);
+    assert_eq!((world.stored_messages(), world.retained_messages()), (0, 1));
+}
+
+#[test]
+fn an_imported_session_takes_over_the_backlog_of_an_existing_one() {
+    let mut world = World::new(Limits::default());
+    let [reader, writer] = ["reader", "writer"].map(|id| world.device(id));
+    world.subscribe(reader, "a", AtLeastOnce);
+    world.publish(writer, message("a", "settled"));
+    world.drain(reader);
+    for payload in ["1", "2", "3", "4", "5"] {
+        world.publish(writer, message("a", payload));
+    }
+    import(&mut world, |importer, log| {
+        let imported = entry(importer, "imported");
+        importer.session(log, session("reader", &["b"], &[imported]));
+    });
+    world.publish(writer, message("b", "6"));
+    let reader = world.device("reader");
+    assert_eq!(
+        world.drain(reader),
+        ["1", "2", "3", "4", "imported", "5", "6"]
+    );
+    world.check_recovery();
+}

@@ -1,0 +1,46 @@
+//! The sessions of other domains' stores.
+
+use super::*;
+use crate::session::QoS::AtLeastOnce;
+
+fn peer(world: &mut World) -> Device {
+    let mut connect = as_user("peer", "");
+    connect.login.as_mut().unwrap().is_peer = true;
+    world.connect(1, connect).0
+}
+
+#[test]
+fn a_peer_gets_what_devices_publish_and_retain_but_nothing_from_elsewhere() {
+    let mut world = World::new(Limits::default());
+    let remote = peer(&mut world);
+    world.subscribe(remote, "a", AtLeastOnce);
+    world.subscribe(remote, "$MQTT.store._.retained.>", AtLeastOnce);
+    world.publish(remote, retained("a", "from the peer"));
+    world.disconnect(remote, false);
+    let device = world.device("device");
+    world.publish(device, message("a", "reading"));
+    world.publish(device, retained("door", "open"));
+    world.publish(device, retained("door", ""));
+    world.inputs.push_back(Input::Message {
+        message: message("a", "from NATS").map(|it| Bytes::copy_from_slice(it)),
+        confirm: None,
+    });
+    let remote = peer(&mut world);
+    assert_eq!(world.drain(remote), ["reading", "open", ""]);
+    assert_eq!((world.retained_messages(), world.stored_messages()), (0, 0));
+}
+
+#[test]
+fn a_forwarded_retained_message_is_only_retained() {
+    let mut world = World::new(Limits::default());
+    world.access[1] = Access(vec!["psecret".into()]);
+    let remote = peer(&mut world);
+    let device = world.device("device");
+    world.subscribe(device, ">", AtLeastOnce);
+    world.publish(remote, message("$MQTT.store._.retained.door", "open"));
+    world.publish(remote, message("$MQTT.store._.retained.secret", "denied"));
+    world.publish(device, message("$MQTT.store._.retained.gate", "no peer"));
+    assert_eq!(world.take(device), []);
+    world.subscribe(device, ">", AtLeastOnce);
+    assert_eq!(world.drain(device), ["open"]);
+}
