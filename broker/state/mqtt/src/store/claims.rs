@@ -25,6 +25,8 @@ pub(super) struct Claim {
     pub from: Position,
     /// No connection is taking these messages.
     pub is_backlog: bool,
+    /// It needs the messages that routing brings. A peer gets only those of the store's own devices.
+    pub is_routed: bool,
 }
 
 /// Records that may have lost their last claim or pin.
@@ -149,6 +151,8 @@ impl Claims {
         let has_backlog = self.lowest_of(true, hash).is_some();
         if !has_backlog && self.lowest_of(false, hash).is_none() {
             *self.shapes.entry(shape).or_default() += 1;
+        }
+        if claim.is_routed {
             self.interest.add(&summarized(shape, &claim.filter));
         }
         if has_backlog && claim.is_backlog {
@@ -173,6 +177,8 @@ impl Claims {
         let lowest = self.lowest(hash);
         if lowest.is_none() {
             decrement(&mut self.shapes, shape);
+        }
+        if claim.is_routed {
             self.interest.remove(&filter);
         }
         let seqs = seq_of(claim.from)..lowest.map_or(u64::MAX, seq_of);

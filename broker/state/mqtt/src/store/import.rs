@@ -124,7 +124,7 @@ impl Importer {
 
     fn save(&mut self, key: Key, mut session: Session) {
         for (filter, subscription) in session.own_subscriptions() {
-            if subscription.options.qos > QoS::AtMostOnce {
+            if subscription.options.qos > QoS::AtMostOnce && !session.is_peer {
                 self.interest.add(&filter.subject);
             }
         }

@@ -35,6 +35,7 @@ impl Footprint {
                     filter: filter.subject.clone(),
                     from: progress.cursor.max(subscription.since),
                     is_backlog: !is_present,
+                    is_routed: !session.is_peer,
                 });
             }
         }
@@ -42,6 +43,7 @@ impl Footprint {
             filter: subject.clone(),
             from: *from,
             is_backlog: true,
+            is_routed: false,
         });
         footprint.claims.extend(withheld);
         let flights = progress.flights.iter().map(|flight| &flight.entry);

@@ -111,6 +111,7 @@ impl Store {
                 filter: filter.subject.clone(),
                 from: since,
                 is_backlog: false,
+                is_routed: !loaded.session.is_peer,
             };
             self.index.claims.add(&claim);
             loaded.footprint.claims.push(claim);
