@@ -175,11 +175,10 @@ impl Importer {
     /// The last commits. The very last writes [`INTEREST`](super::log::INTEREST), which marks the import as complete.
     pub fn finish(mut self) -> Vec<Commit> {
         let mut commits = Vec::new();
-        for (key, mut group) in std::mem::take(&mut self.groups) {
+        for (key, group) in std::mem::take(&mut self.groups) {
             if self.is_full() {
                 commits.push(self.take());
             }
-            group.listed.make_contiguous().sort_by_key(|it| it.position);
             if group.members.is_some_and(|it| it.all > 0) || !group.listed.is_empty() {
                 self.save(key, group);
             } else {
