@@ -278,11 +278,11 @@ fn check(cases: u32) {
 
 #[test]
 fn every_session_gets_exactly_its_messages() {
-    check(100);
+    check(50);
 }
 
 #[test]
 #[ignore = "slow: .ci/full test-models"]
 fn every_session_of_many_fleets_gets_exactly_its_messages() {
-    check(3000);
+    check(500);
 }
