@@ -111,15 +111,8 @@ impl Importer {
         self.save(key, session);
     }
 
-    fn load(&mut self, log: &dyn Log, key: Key) -> Option<Session> {
-        let record = log.last(&session_subject(key))?;
-        let mut session = Session::decode(&record.payload)?;
-        if let Some((seq, progress)) = self.noted.sessions.remove(&key)
-            && seq > record.seq
-        {
-            session.advance(*progress);
-        }
-        Some(session)
+    fn load(&self, log: &dyn Log, key: Key) -> Option<Session> {
+        self.noted.session(&log.last(&session_subject(key))?)
     }
 
     fn save(&mut self, key: Key, mut session: Session) {

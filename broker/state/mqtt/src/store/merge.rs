@@ -10,9 +10,10 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use self::backlog::list_backlog;
-use super::log::{NOTES, RETAINED, SESSIONS, prefixed, session_subject};
+use super::log::{RETAINED, SESSIONS, prefixed, session_subject};
+use super::notes::{Noted, Notes};
 use super::record::{
-    self, EdgeProgress, Entry, Key, Note, Position, Progress, Session, Stored, seq_of, start_of,
+    self, EdgeProgress, Entry, Key, Position, Session, Stored, seq_of, start_of,
 };
 use super::{Change, Commit, Importer, Log, Record};
 use crate::binary::unpack;
@@ -54,35 +55,6 @@ impl Reader {
         let record = self.batch.pop_front()?;
         self.next_seq = record.seq + 1;
         Some(record)
-    }
-}
-
-/// The newest note of each session, with the sequence of its record.
-struct Notes(BTreeMap<Key, (u64, Box<Progress>)>);
-
-impl Notes {
-    fn read(log: &dyn Log) -> Result<Notes, &'static str> {
-        let mut notes = BTreeMap::new();
-        let mut reader = Reader::new(vec![NOTES.as_bytes().to_vec()], 1);
-        while let Some(record) = reader.read(log) {
-            for note in Note::all(&record.payload).ok_or(MALFORMED)? {
-                if let Note::Session(key, progress) = note {
-                    notes.insert(key, (record.seq, progress));
-                }
-            }
-        }
-        Ok(Notes(notes))
-    }
-
-    /// The present state of the session in this record.
-    fn session(&self, record: &Record) -> Result<Session, &'static str> {
-        let mut session = Session::decode(&record.payload).ok_or(MALFORMED)?;
-        if let Some((seq, progress)) = self.0.get(&session.key())
-            && *seq > record.seq
-        {
-            session.advance(Progress::clone(progress));
-        }
-        Ok(session)
     }
 }
 
@@ -136,21 +108,21 @@ impl Merger {
 
 /// Rewrites those sessions of the base that the import alone would get wrong.
 struct Preparation {
-    notes: Notes,
+    noted: Noted,
     /// The sessions that may need it, and whether the live store has each too.
     keys: BTreeMap<Key, bool>,
 }
 
 impl Preparation {
     fn new(base: &dyn Log, live: &dyn Log) -> Result<Preparation, &'static str> {
-        let notes = Notes::read(base)?;
-        let mut keys: BTreeMap<Key, bool> = notes.0.keys().map(|key| (*key, false)).collect();
+        let (_, noted) = Notes::load(base)?;
+        let mut keys: BTreeMap<Key, bool> = noted.sessions.keys().map(|key| (*key, false)).collect();
         let mut reader = Reader::below(SESSIONS);
         while let Some(record) = reader.read(live) {
             let session = Session::decode(&record.payload).ok_or(MALFORMED)?;
             keys.insert(session.key(), true);
         }
-        Ok(Preparation { notes, keys })
+        Ok(Preparation { noted, keys })
     }
 
     fn step(&mut self, base: &dyn Log, live: &dyn Log) -> Result<Commit, &'static str> {
@@ -164,7 +136,7 @@ impl Preparation {
             let Some(stored) = base.last(&subject) else {
                 continue;
             };
-            let mut session = self.notes.session(&stored)?;
+            let mut session = self.noted.session(&stored).ok_or(MALFORMED)?;
             // A will must not replace a message that was retained after the backup.
             let outdated_will = session.status.will.take_if(|(_, packed)| {
                 unpack(packed).is_some_and(|will| {
@@ -206,7 +178,7 @@ struct Import {
     now_ms: u64,
     part: Part,
     reader: Reader,
-    notes: Notes,
+    noted: Noted,
     /// The session or group whose messages are being copied. Its positions are still those of the live stream.
     session: Option<Session>,
     uncopied: Vec<Position>,
@@ -222,7 +194,7 @@ impl Import {
             now_ms,
             part: Part::Retained,
             reader: Reader::below(RETAINED),
-            notes: Notes::read(live)?,
+            noted: Notes::load(live)?.1,
             session: None,
             uncopied: Vec::new(),
             copied: BTreeMap::new(),
@@ -261,7 +233,7 @@ impl Import {
             }
             return Ok(());
         }
-        let mut session = self.notes.session(record)?;
+        let mut session = self.noted.session(record).ok_or(MALFORMED)?;
         if session.members.is_some() == (self.part == Part::Groups) {
             list_backlog(live, &mut session)?;
             let flights = session.progress.flights.iter().map(|it| &it.entry);

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use super::Store;
 use super::loaded::MALFORMED;
-use super::log::{Log, NOTES};
-use super::record::{EdgeProgress, FORMAT, Key, Note, Progress};
+use super::log::{Log, NOTES, Record};
+use super::record::{EdgeProgress, FORMAT, Key, Note, Progress, Session};
 use super::writer::Writer;
 use crate::binary::Binary;
 
@@ -39,6 +39,19 @@ pub(super) struct Noted {
     /// Each with the sequence of its note.
     pub sessions: BTreeMap<Key, (u64, Box<Progress>)>,
     pub edges: BTreeMap<u64, EdgeProgress>,
+}
+
+impl Noted {
+    /// The present state of the session in this record. `None` if it is malformed.
+    pub fn session(&self, record: &Record) -> Option<Session> {
+        let mut session = Session::decode(&record.payload)?;
+        if let Some((seq, progress)) = self.sessions.get(&session.key())
+            && *seq > record.seq
+        {
+            session.advance(Progress::clone(progress));
+        }
+        Some(session)
+    }
 }
 
 impl Notes {

@@ -1,14 +1,14 @@
 //! Turns the messages that a session would find through its cursor into entries, which can move to another stream.
 
 use super::{MALFORMED, Reader};
-use crate::session::{Filter, QoS};
+use crate::session::QoS;
 use crate::store::Log;
 use crate::store::log::{MESSAGES, prefixed};
 use crate::store::record::{Entry, Key, NO_KEY, Position, Session, Stored, Subscription, seq_of};
 
 /// Appends the withheld messages and those after the cursor to the listed ones.
 pub(super) fn list_backlog(log: &dyn Log, session: &mut Session) -> Result<(), &'static str> {
-    let subjects = own_subscriptions(session).flat_map(|(filter, _)| filter.subjects());
+    let subjects = session.own_subscriptions().flat_map(|(filter, _)| filter.subjects());
     let filters: Vec<_> = subjects.map(|it| prefixed(MESSAGES, it)).collect();
     if filters.is_empty() {
         return Ok(());
@@ -25,12 +25,6 @@ pub(super) fn list_backlog(log: &dyn Log, session: &mut Session) -> Result<(), &
     }
     session.withheld.clear();
     Ok(())
-}
-
-/// The backlog of a shared subscription belongs to its group.
-fn own_subscriptions(session: &Session) -> impl Iterator<Item = (&Filter, &Subscription)> {
-    let is_group = session.members.is_some();
-    (session.subscriptions.iter()).filter(move |(filter, _)| is_group || filter.share.is_empty())
 }
 
 /// `None` unless the session has yet to get the message at QoS 1 or 2.
@@ -51,7 +45,7 @@ fn entry_for(
         size: stored.packed.len() as u32,
         ..Entry::default()
     };
-    for (filter, Subscription { options, since }) in own_subscriptions(session) {
+    for (filter, Subscription { options, since }) in session.own_subscriptions() {
         let is_echo = options.no_local && stored.publisher == key;
         if position < *since || is_echo || !filter.matches(message.subject) {
             continue;
