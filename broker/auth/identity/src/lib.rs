@@ -31,6 +31,7 @@ pub use creds::Creds;
 pub use distinguished::DistinguishedName;
 pub use login::{CalloutGrant, Limits, Login, TokenGrant};
 pub use permissions::{
+    DeliveryRules,
     CLIENT_ID, MalformedDeny, PermissionRules, Permissions, ResponseRules, SubjectRules,
     UnfitClientId,
 };

@@ -107,6 +107,9 @@ struct Compiled {
     without_inboxes: Option<Permissions>,
 }
 
+/// See [`Permissions::delivery_rules`].
+pub type DeliveryRules<'a> = (Option<Vec<&'a [u8]>>, Vec<&'a [u8]>);
+
 /// One entry of the rules for subscriptions.
 #[derive(Debug)]
 struct Entry {
@@ -347,6 +350,20 @@ impl Permissions {
     pub fn delivery_filter(&self, subject: &[u8], queue: Option<&[u8]>) -> Option<Permissions> {
         self.inbox_filter(subject)
             .or_else(|| self.filters_delivery(subject, queue).then(|| self.clone()))
+    }
+
+    /// The subjects that are allowed and denied to the deliveries of this subscription. `None` allows everything.
+    pub fn delivery_rules(&self, subject: &[u8], queue: Option<&[u8]>) -> DeliveryRules<'_> {
+        let without_inboxes = self.without_inboxes().filter(|_| inboxes::are_spanned_by(subject));
+        let Some(compiled) = &without_inboxes.unwrap_or(self).compiled else {
+            return (None, Vec::new());
+        };
+        let allow = compiled.subscribe_allow.as_ref();
+        let allowed = allow.map(|allow| allow.iter().map(|it| it.subject.as_slice()).collect());
+        let denied = (compiled.subscribe_deny.iter())
+            .filter(|it| it.queue.is_none() || queue.is_some_and(|queue| it.names(queue)))
+            .map(|it| it.subject.as_slice());
+        (allowed, denied.collect())
     }
 
     /// Whether a message on this literal subject may be delivered to the connection.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use primitives::varint;
 
 use crate::session::{
-    Closure, Connect, Filter, Login, Message, Outcome, QoS, Request, RetainHandling, Space,
+    Closure, Connect, Exclusion, Filter, Login, Message, Outcome, QoS, Request, RetainHandling, Space,
     SubscriptionOptions, Will,
 };
 
@@ -216,6 +216,7 @@ binary!(enum Outcome {
 });
 binary!(struct Message<&'a [u8]> { subject, reply, headers, payload, qos, retain, expiry_seconds });
 binary!(struct Filter { subject, share });
+binary!(enum Exclusion { 0 => Matching(pattern), 1 => AllBut(patterns), });
 binary!(struct SubscriptionOptions { qos, no_local, retain_as_published, identifier });
 binary!(struct Will<&'a [u8]> { message, delay_seconds });
 binary!(struct Connect<'a> { client_id, clean_start, expiry_seconds, window, resend_ms, will } ..Connect::default());
@@ -235,6 +236,7 @@ binary!(enum Request<'a> {
     11 => Reoffer,
     12 => Admit { subject, size, qos, retain, packet_id },
     13 => PublishAdmitted { message, packet_id },
+    14 => Exclude(filter, exclusions),
 });
 
 /// A message as the store keeps it: encoded, so that journaling and sending it are plain copies.

@@ -32,7 +32,7 @@ pub use outgoing::{Feed, Routed};
 
 use crate::capture::{Stream, Unavailable};
 use crate::packet::{self, Ack, AckKind, Decoded, Error, Packet, Reason, Version, encode};
-use crate::session::{Closure, Event, Filter, Message, Request, Space};
+use crate::session::{Closure, Event, Exclusion, Filter, Message, Request, Space};
 use captured::Captures;
 use outgoing::Format;
 use pending::{Pending, PendingQueue};
@@ -89,6 +89,10 @@ pub trait Host {
     ) -> bool;
     fn may_subscribe(&mut self, filter: &Filter) -> bool;
     fn may_receive(&self, subject: &[u8]) -> bool;
+    /// What the user may not receive of a filter that it may subscribe to.
+    fn exclusions(&self, _filter: &Filter) -> Vec<Exclusion> {
+        Vec::new()
+    }
     /// The user's name, if every broker of the store finds it in its configuration.
     fn source(&self) -> Option<&str> {
         None
@@ -194,6 +198,8 @@ pub struct Machine {
     assigned_id: Box<str>,
     /// The CONNECT packet, while the store may still request a claim to the session.
     connect_packet: Option<Box<[u8]>>,
+    /// The session had no user before this connection.
+    has_claimed: bool,
     will_subject: Option<Box<[u8]>>,
     /// The will's reply subject; empty if it has none.
     will_reply: Box<[u8]>,
@@ -247,6 +253,7 @@ impl Machine {
             expiry_seconds: 0,
             assigned_id: Box::default(),
             connect_packet: None,
+            has_claimed: false,
             will_subject: None,
             will_reply: Box::default(),
             accepted_ms: None,

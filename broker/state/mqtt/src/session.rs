@@ -187,6 +187,9 @@ pub enum Request<'a> {
     Withhold(u16),
     /// The user's permissions have changed, so the store delivers again what was withheld.
     Reoffer,
+    /// Follows the subscribe of a filter that is new to the session or to its user. A denied message that these exclusions
+    /// cover is dropped instead of withheld.
+    Exclude(Filter, Vec<Exclusion>),
     /// Whether the store would take this publish. It stores and delivers nothing. The outcome is [`Outcome::QuotaExceeded`],
     /// or else [`Outcome::Done`] for QoS 1, and [`Outcome::Ticket`] or [`Outcome::Committed`] for QoS 2. A ticket stays the
     /// same until the packet identifier is published or released. It is new if the message has yet to be published.
@@ -227,6 +230,7 @@ impl Request<'_> {
                 | Committed(..)
                 | Withhold(_)
                 | Reoffer
+                | Exclude(..)
         )
     }
 }
@@ -312,4 +316,43 @@ pub enum Verdict {
     Refused,
     /// The stream has had no leader for too long, or is gone. It may have the message.
     Unknown,
+}
+
+/// Subjects that a subscription matches, but that its device was already denied when it subscribed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Exclusion {
+    Matching(Box<[u8]>),
+    AllBut(Vec<Box<[u8]>>),
+}
+
+impl Exclusion {
+    /// What some permissions deny of a filter. An `allowed` of `None` allows everything.
+    pub fn of(filter: &Filter, allowed: Option<&[&[u8]]>, denied: &[&[u8]]) -> Vec<Exclusion> {
+        let overlapping = |patterns: &[&[u8]]| -> Vec<Box<[u8]>> {
+            let overlaps = |pattern: &[u8]| filter.subjects().any(|it| subject::overlaps(it, pattern));
+            let found = patterns.iter().copied().filter(|it| overlaps(it));
+            found.map(Box::from).collect()
+        };
+        let is_too_wide = |allowed: &&[&[u8]]| {
+            let is_allowed = |wanted: &[u8]| allowed.iter().any(|it| subject::is_subset(wanted, it));
+            !filter.subjects().all(is_allowed)
+        };
+        let rest = allowed.filter(is_too_wide).map(overlapping);
+        let denied = overlapping(denied).into_iter().map(Exclusion::Matching);
+        denied.chain(rest.map(Exclusion::AllBut)).collect()
+    }
+
+    pub fn covers(&self, subject: &[u8]) -> bool {
+        match self {
+            Exclusion::Matching(pattern) => subject::matches(pattern, subject),
+            Exclusion::AllBut(patterns) => !patterns.iter().any(|it| subject::matches(it, subject)),
+        }
+    }
+
+    pub fn size(&self) -> usize {
+        match self {
+            Exclusion::Matching(pattern) => pattern.len() + 2,
+            Exclusion::AllBut(patterns) => patterns.iter().map(|it| it.len() + 2).sum(),
+        }
+    }
 }

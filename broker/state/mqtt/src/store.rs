@@ -7,7 +7,8 @@
 //! - `edges`: ops in, outcomes and pushes out; `requests`: one op; `access`: what an edge's links permit; `exchange`: the types.
 //! - `loaded`: the sessions in memory; `sessions`: their life; `wills`; `subscriptions`; `shared`: groups.
 //! - `inbound`, `publish`, `retained`: from a publish to the log; `admission`: what a full store refuses.
-//! - `backlog`: a session's next message; `delivery`: from there to its device; `withholding`: what it may not receive.
+//! - `backlog`: a session's next message; `delivery`: from there to its device; `withholding`: what it may not receive;
+//!   `exclusions`: what of that it is not owed.
 //! - `index`, `claims`: which messages are needed; `removal`: of the others; `interest`: the filters for routing.
 //! - `listing`: sessions, for monitoring.
 
@@ -18,6 +19,7 @@ mod claims;
 mod delivery;
 mod edges;
 pub(crate) mod exchange;
+mod exclusions;
 mod import;
 mod inbound;
 mod index;
@@ -102,11 +104,19 @@ pub struct Round {
     pub violation: Option<&'static str>,
 }
 
-/// An absent session that ended because the store's share was full.
+/// A session or group that lost its messages because the store's share was full.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Eviction {
     pub client_id: String,
-    pub disconnected_ms: u64,
+    pub cause: EvictionCause,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EvictionCause {
+    /// The session has ended.
+    Absent { disconnected_ms: u64 },
+    /// Only its withheld messages were dropped.
+    Denied,
 }
 
 pub struct Store {

@@ -6,7 +6,7 @@ use ::mqtt::{
     capture::{Stream, Unavailable},
     connection::{Feed, Host, JETSTREAM_PREFIX, Routed},
     packet::{Version, encode},
-    session::{self, Filter, Request, Space},
+    session::{self, Exclusion, Filter, Request, Space},
 };
 use bytes::Bytes;
 use rand::distr::{Alphanumeric, SampleString};
@@ -277,6 +277,16 @@ impl Host for BrokerHost {
             .as_ref()
             .is_some_and(|membership| membership.is_remote)
             || user.is_some_and(|it| it.can_publish_with_any_client_id(subject))
+    }
+
+    fn exclusions(&self, filter: &Filter) -> Vec<Exclusion> {
+        let Some(membership) = &self.membership else {
+            return Vec::new();
+        };
+        let queue = Feed::queue(filter);
+        let permissions = membership.sender.permissions();
+        let (allowed, denied) = permissions.delivery_rules(&filter.subject, non_empty(&queue));
+        Exclusion::of(filter, allowed.as_deref(), &denied)
     }
 
     fn may_receive(&self, subject: &[u8]) -> bool {

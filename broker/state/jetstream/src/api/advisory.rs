@@ -32,6 +32,7 @@ pub enum Advisory {
     ApiAudit(ApiAudit),
     ApiLimitReached(ApiLimitReached),
     MqttSessionEvicted(MqttSessionEvicted),
+    MqttWithheldDropped(MqttWithheldDropped),
 }
 
 /// The change that a stream or consumer advisory reports.
@@ -237,6 +238,12 @@ pub struct MqttSessionEvicted {
     pub disconnected: Timestamp,
 }
 
+/// An MQTT session or group lost the messages that it has long been denied, because its store's share was full.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct MqttWithheldDropped {
+    pub client_id: String,
+}
+
 const PREFIX: &str = "$JS.EVENT.ADVISORY";
 
 impl Advisory {
@@ -273,6 +280,7 @@ impl Advisory {
             Advisory::ApiAudit(_) => "io.nats.jetstream.advisory.v1.api_audit",
             Advisory::ApiLimitReached(_) => "io.nats.jetstream.advisory.v1.api_limit_reached",
             Advisory::MqttSessionEvicted(_) => "io.weir.advisory.v1.mqtt_session_evicted",
+            Advisory::MqttWithheldDropped(_) => "io.weir.advisory.v1.mqtt_withheld_dropped",
         }
     }
 
@@ -320,6 +328,7 @@ impl Advisory {
             Advisory::ApiAudit(_) => format!("{PREFIX}.API"),
             Advisory::ApiLimitReached(_) => format!("{PREFIX}.API.LIMIT_REACHED"),
             Advisory::MqttSessionEvicted(_) => format!("{PREFIX}.MQTT.SESSION_EVICTED"),
+            Advisory::MqttWithheldDropped(_) => format!("{PREFIX}.MQTT.WITHHELD_DROPPED"),
         }
     }
 

@@ -98,6 +98,7 @@ impl Machine {
             let detail = "the session has subscriptions that this user is not permitted";
             return Err(Error::new(Reason::NotAuthorized, detail));
         }
+        self.has_claimed = true;
         match packet::decode(&input, None, MAX_CONNECT_SIZE)? {
             Decoded::Packet(Packet::Connect(connect), _) => self.attach(&connect, true, host),
             _ => Err(Error::protocol("the first packet should be a CONNECT")),

@@ -44,7 +44,8 @@ impl Machine {
             return Err(Reason::NotAuthorized);
         }
         let is_at_limit = self.feeds.len() >= self.limits.max_subscriptions;
-        if self.position(&filter).is_err() && !host.admits_subscription(is_at_limit) {
+        let is_new = self.position(&filter).is_err();
+        if is_new && !host.admits_subscription(is_at_limit) {
             return Err(Reason::QuotaExceeded);
         }
         let mut options = subscription.options;
@@ -58,6 +59,7 @@ impl Machine {
         feed.is_forbidden.store(false, Relaxed);
         host.subscribe(&feed);
         feed.unanswered.fetch_add(1, Relaxed);
+        let exclude = is_new.then(|| exclude_request(&filter, host)).flatten();
         let pending = Pending::Subscribe {
             feed,
             qos: options.qos,
@@ -68,6 +70,9 @@ impl Machine {
             retained: subscription.retained,
         };
         self.ask(&request, pending, host);
+        if let Some(request) = exclude {
+            host.request(&request);
+        }
         Ok(())
     }
 
@@ -101,6 +106,9 @@ impl Machine {
         for (filter, options) in subscriptions {
             let feed = self.feed_for(&filter, &options);
             self.apply_permissions(&feed, host);
+            if self.has_claimed && let Some(request) = exclude_request(&filter, host) {
+                host.request(&request);
+            }
         }
     }
 
@@ -181,6 +189,13 @@ impl Machine {
             host.unsubscribe(filter);
         }
     }
+}
+
+/// `None` if the user may receive all that the filter matches, or if the store withholds nothing.
+fn exclude_request(filter: &Filter, host: &impl Host) -> Option<Request<'static>> {
+    host.space()?;
+    let exclusions = host.exclusions(filter);
+    (!exclusions.is_empty()).then(|| Request::Exclude(filter.clone(), exclusions))
 }
 
 fn is_permitted(filter: &Filter, host: &mut impl Host) -> bool {

@@ -98,6 +98,7 @@ impl Host for Recorder {
             }
             Request::Admit { subject, .. } => format!("Admit {}", text(subject)),
             Request::Subscribe { filter, .. } => format!("Subscribe {}", text(&filter.subject)),
+            Request::Exclude(filter, _) => format!("Exclude {}", text(&filter.subject)),
             Request::Unsubscribe(filter) => format!("Unsubscribe {}", text(&filter.subject)),
             Request::Disconnect { publish_will, .. } => format!("Disconnect will={publish_will}"),
             other => format!("{other:?}"),
@@ -126,6 +127,10 @@ impl Host for Recorder {
 
     fn may_receive(&self, subject: &[u8]) -> bool {
         self.allows(subject)
+    }
+
+    fn exclusions(&self, filter: &Filter) -> Vec<Exclusion> {
+        Exclusion::of(filter, None, &[b"partly.hidden"])
     }
 
     fn publish(&mut self, message: &Routed<'_>) -> bool {

@@ -151,7 +151,8 @@ impl Store {
     #[inline]
     pub(super) fn end_flight(&mut self, key: Key, index: usize) -> Option<Entry> {
         let loaded = self.sessions.get_mut(&key)?;
-        let entry = loaded.session.progress.flights.remove(index)?.entry;
+        let Flight { number, entry, .. } = loaded.session.progress.flights.remove(index)?;
+        loaded.excluded_flights.remove(&number);
         loaded.flight_bytes -= entry.size as usize;
         loaded.waited_ms = 0;
         self.changes.note(loaded);
@@ -164,6 +165,26 @@ impl Store {
         if let Some(index) = self.sessions.get(&key).and_then(|it| it.flight(packet_id)) {
             self.end_flight(key, index);
         }
+    }
+
+    /// Ends a flight that has reached the device.
+    #[inline]
+    pub(super) fn acknowledge(&mut self, log: &dyn Log, key: Key, packet_id: u16) {
+        let Some(loaded) = self.sessions.get_mut(&key) else {
+            return;
+        };
+        let Some(index) = loaded.flight(packet_id) else {
+            return;
+        };
+        let flight = &loaded.session.progress.flights[index];
+        if loaded.excluded_flights.contains(&flight.number)
+            && let Some(stored) = self.writer.fetch(log, flight.entry.position)
+            && let Some(message) = stored.message()
+        {
+            loaded.lift_exclusions(message.subject);
+            self.changes.save(loaded);
+        }
+        self.end_flight(key, index);
     }
 
     pub(super) fn note_received(&mut self, key: Key, packet_id: u16) -> Outcome {
@@ -333,7 +354,7 @@ impl Store {
         else {
             return;
         };
-        let flight = &mut loaded.session.progress.flights[index];
+        let flight = &loaded.session.progress.flights[index];
         let qos = flight.entry.qos;
         if qos == QoS::AtMostOnce && cause == Cause::Overdue {
             return;
@@ -362,6 +383,11 @@ impl Store {
         if !edge.may_receive(stored.packed) {
             self.stats.denied_messages += 1;
             return self.withhold(log, key, packet_id);
+        }
+        if !loaded.session.exclusions.is_empty()
+            && (stored.message()).is_some_and(|it| loaded.session.has_exclusion(it.subject))
+        {
+            loaded.excluded_flights.insert(flight.number);
         }
         if !edge.has_pushes() {
             self.touched_edges.insert(owner.edge);

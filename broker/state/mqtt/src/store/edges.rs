@@ -30,7 +30,7 @@ pub(super) struct Edge {
     /// 0 until the edge has opened one with this instance of the store.
     channel: u64,
     /// As its last frame had it. That precedes the channel, and so every delivery.
-    access: Access,
+    pub access: Access,
     serial: u64,
     silent_ms: u64,
     /// The wills that were removed during its silence, by connection.

@@ -92,6 +92,7 @@ impl Importer {
         // They name positions of another stream.
         session.progress.scans.clear();
         session.withheld.clear();
+        session.denial = None;
         for subscription in session.subscriptions.values_mut() {
             subscription.since = end;
         }
@@ -194,6 +195,15 @@ fn take_over(session: &mut Session, old: Session) {
     session.user = session.user.take().or(old.user);
     session.progress.cursor = old.progress.cursor;
     session.withheld = old.withheld;
+    session.denial = old.denial;
+    // A subscription that both have is owed what either is.
+    (session.exclusions).retain(|filter, it| {
+        let known = old.exclusions.get(filter);
+        it.retain(|it| !old.subscriptions.contains_key(filter) || known.is_some_and(|known| known.contains(it)));
+        !it.is_empty()
+    });
+    let exclusions = old.exclusions.into_iter();
+    (session.exclusions).extend(exclusions.filter(|(it, _)| !session.subscriptions.contains_key(it)));
     for (filter, old) in old.subscriptions {
         session.subscriptions.entry(filter).or_insert(old).since = old.since;
     }

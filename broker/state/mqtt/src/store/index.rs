@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::claims::{Claim, Claims};
+use super::exclusions::exclusion_bytes;
 use super::record::{Key, Session, seq_of};
 use crate::session::QoS;
 
@@ -18,6 +19,7 @@ pub(super) struct Footprint {
     pub pins: Vec<u64>,
     deadline_ms: Option<u64>,
     absent_ms: Option<u64>,
+    denied_ms: Option<u64>,
     sessions: u64,
     subscriptions: u64,
     memory_bytes: usize,
@@ -39,6 +41,8 @@ impl Footprint {
                 });
             }
         }
+        let exclusions = session.exclusions.iter();
+        text_bytes += exclusions.map(|(filter, it)| exclusion_bytes(filter, it)).sum::<usize>();
         let withheld = session.withheld.iter().map(|(subject, from)| Claim {
             filter: subject.clone(),
             from: *from,
@@ -46,6 +50,7 @@ impl Footprint {
             is_routed: false,
         });
         footprint.claims.extend(withheld);
+        footprint.denied_ms = session.denial.map(|it| it.since_ms);
         let flights = progress.flights.iter().map(|flight| &flight.entry);
         let entries = flights.chain(&session.listed);
         footprint.pins.extend(entries.map(|it| seq_of(it.position)));
@@ -81,6 +86,8 @@ pub(super) struct Index {
     pub deadlines: BTreeSet<(u64, Key)>,
     /// Since when sessions are absent.
     pub absences: BTreeSet<(u64, Key)>,
+    /// Since when sessions and groups have withheld messages.
+    pub denials: BTreeSet<(u64, Key)>,
     pub sessions: u64,
     pub subscriptions: u64,
     present_bytes: usize,
@@ -92,6 +99,7 @@ impl Index {
             claims,
             deadlines: BTreeSet::new(),
             absences: BTreeSet::new(),
+            denials: BTreeSet::new(),
             sessions: 0,
             subscriptions: 0,
             present_bytes: 0,
@@ -99,7 +107,7 @@ impl Index {
     }
 
     pub fn memory_bytes(&self) -> usize {
-        let entries = self.deadlines.len() + self.absences.len();
+        let entries = self.deadlines.len() + self.absences.len() + self.denials.len();
         self.claims.memory_bytes() + ENTRY_BYTES * entries + self.present_bytes
     }
 
@@ -108,6 +116,7 @@ impl Index {
         new.pins.iter().for_each(|seq| self.claims.pin(*seq));
         self.deadlines.extend(new.deadline_ms.map(|at| (at, key)));
         self.absences.extend(new.absent_ms.map(|at| (at, key)));
+        self.denials.extend(new.denied_ms.map(|at| (at, key)));
         self.sessions += new.sessions;
         self.subscriptions += new.subscriptions;
         self.present_bytes += new.memory_bytes;
@@ -119,6 +128,9 @@ impl Index {
         }
         if let Some(at) = old.absent_ms {
             self.absences.remove(&(at, key));
+        }
+        if let Some(at) = old.denied_ms {
+            self.denials.remove(&(at, key));
         }
         // Add first, so that only what the new footprint lacks is released.
         self.add(key, new);

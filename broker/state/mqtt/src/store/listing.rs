@@ -173,7 +173,7 @@ fn summarize(
     filter: &str,
 ) -> Option<(SessionSummary, Vec<Backlog>)> {
     let group = session.members.and(session.subscriptions.keys().next());
-    let name = group.map_or_else(|| session.client_id.to_vec(), topic::from_filter);
+    let name = session.name();
     memmem::find(&name, filter.as_bytes())?;
     let status = &session.status;
     let is_offline = status.owner.is_none() && group.is_none();

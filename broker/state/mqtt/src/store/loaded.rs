@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::Store;
+use super::exclusions::exclusion_bytes;
 use super::index::Footprint;
 use super::log::{Log, session_subject};
 use super::record::{Entry, Key, Position, Session, encode};
@@ -21,7 +22,7 @@ pub(super) struct Loaded {
     /// What the indexes have of it.
     pub footprint: Footprint,
     pub refreshed_ms: u64,
-    /// The size of its filters and withheld subjects.
+    /// The size of its filters, exclusions and withheld subjects.
     pub text_bytes: usize,
     /// It has a connection, or it is a group with a connected member.
     pub is_present: bool,
@@ -36,6 +37,8 @@ pub(super) struct Loaded {
     pub offered: BTreeSet<Box<[u8]>>,
     /// So many of the first listed messages are withheld.
     pub parked: usize,
+    /// The numbers of the flights that an exclusion covers.
+    pub excluded_flights: BTreeSet<u64>,
 
     /// The number of the last flight that the current channel has carried.
     pub pushed: u64,
@@ -139,7 +142,9 @@ impl Loaded {
     pub fn count_text(&mut self) {
         let filters = self.session.subscriptions.keys().map(|it| it.size());
         let withheld = self.session.withheld.keys().map(|it| it.len());
-        self.text_bytes = filters.chain(withheld).sum();
+        let exclusions = self.session.exclusions.iter();
+        let exclusions = exclusions.map(|(filter, it)| exclusion_bytes(filter, it));
+        self.text_bytes = filters.chain(withheld).chain(exclusions).sum();
     }
 
     fn progress_bytes(&self) -> usize {

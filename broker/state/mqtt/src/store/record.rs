@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use sha2::{Digest, Sha256};
 
 use crate::binary::{Binary, binary, unpack};
-use crate::session::{Filter, Message, NEVER, Outcome, QoS, SubscriptionOptions};
+use crate::session::{Exclusion, Filter, Message, NEVER, Outcome, QoS, SubscriptionOptions};
 
 /// Formats 1 to 3 are those of the journal in [`crate::legacy`].
 pub const FORMAT: u8 = 4;
@@ -102,9 +102,25 @@ pub struct Session {
     pub listed: VecDeque<Entry>,
     /// For each subject that the user could not receive, the position of its first message that has not been sent.
     pub withheld: BTreeMap<Box<[u8]>, Position>,
+    /// Present from the first withheld message on. It may outlast them.
+    pub denial: Option<Denial>,
+    /// For some subscriptions, what they are not owed.
+    pub exclusions: BTreeMap<Filter, Vec<Exclusion>>,
     pub progress: Progress,
 }
-binary!(struct Session { client_id, user, is_peer, members, created, status, subscriptions, listed, withheld, progress });
+binary!(struct Session { client_id, user, is_peer, members, created, status, subscriptions, listed, withheld, denial, exclusions, progress });
+
+/// A period in which a session or group has had withheld messages without a break.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Denial {
+    /// The limit on absence counts from here.
+    pub since_ms: u64,
+    /// The newest message that was withheld.
+    pub last: Position,
+    /// When its messages were last given up.
+    pub dropped_ms: Option<u64>,
+}
+binary!(struct Denial { since_ms, last, dropped_ms });
 
 /// How many sessions subscribe to a group, connected or not.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]

@@ -125,9 +125,10 @@ impl Store {
             Request::Release(packet_id) => return self.release(key, packet_id),
             Request::Received(packet_id) => return self.note_received(key, packet_id),
             Request::Committed(packet_id, ticket) => self.note_committed(key, packet_id, ticket),
-            Request::Settle(packet_id) => self.settle(key, packet_id),
+            Request::Settle(packet_id) => self.acknowledge(log, key, packet_id),
             Request::Withhold(packet_id) => self.withhold(log, key, packet_id),
             Request::Reoffer => self.reoffer(key),
+            Request::Exclude(filter, exclusions) => self.exclude(key, filter, exclusions),
         }
         Outcome::Done
     }

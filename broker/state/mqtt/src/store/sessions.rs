@@ -1,9 +1,11 @@
 //! The life of a session: connecting, takeover, disconnecting and its end.
 
+use std::collections::BTreeSet;
+
 use super::delivery::READ_BYTES;
 use super::log::Log;
 use super::record::{Key, NO_KEY, Owner, Session, Status, session_key};
-use super::{Eviction, Store};
+use super::{Eviction, EvictionCause, Store};
 use crate::binary::pack;
 use crate::frame::Push;
 use crate::session::{Closure, Connect, Login, QoS};
@@ -22,6 +24,21 @@ pub(super) enum Departure {
     Abrupt,
     /// Another connection continues the session at once.
     TakenOver,
+}
+
+impl Session {
+    /// Its client id, or the `$share/NAME/FILTER` of a group.
+    pub(super) fn name(&self) -> Vec<u8> {
+        let group = self.members.and(self.subscriptions.keys().next());
+        group.map_or_else(|| self.client_id.to_vec(), topic::from_filter)
+    }
+
+    pub(super) fn eviction(&self, cause: EvictionCause) -> Eviction {
+        Eviction {
+            client_id: String::from_utf8_lossy(&self.name()).into_owned(),
+            cause,
+        }
+    }
 }
 
 impl Store {
@@ -212,7 +229,10 @@ impl Store {
 
     /// Whether [`Store::expire`] would do something.
     pub(super) fn has_due_sessions(&self) -> bool {
-        !self.orphans.is_empty() || self.next_expired().or(self.next_evicted()).is_some()
+        !self.orphans.is_empty()
+            || self.next_expired().is_some()
+            || self.next_overdue(&self.index.absences).is_some()
+            || self.next_overdue(&self.index.denials).is_some()
     }
 
     fn next_expired(&self) -> Option<Key> {
@@ -220,11 +240,12 @@ impl Store {
         (*at <= self.now_ms).then_some(*key)
     }
 
-    fn next_evicted(&self) -> Option<Key> {
+    /// The first of these absences or denials, if a full share has to end it.
+    fn next_overdue(&self, periods: &BTreeSet<(u64, Key)>) -> Option<Key> {
         if self.full_ticks < EVICTION_TICKS || !self.is_full() {
             return None;
         }
-        let (since, key) = self.index.absences.first()?;
+        let (since, key) = periods.first()?;
         (self.now_ms.saturating_sub(*since) > self.limits.max_absence_ms).then_some(*key)
     }
 
@@ -236,9 +257,12 @@ impl Store {
             } else if let Some(key) = self.next_expired() {
                 self.index.deadlines.pop_first();
                 self.expire_session(log, key);
-            } else if let Some(key) = self.next_evicted() {
+            } else if let Some(key) = self.next_overdue(&self.index.absences) {
                 self.index.absences.pop_first();
                 self.evict(log, key);
+            } else if let Some(key) = self.next_overdue(&self.index.denials) {
+                self.index.denials.pop_first();
+                self.drop_withheld(log, key);
             } else {
                 return;
             }
@@ -260,10 +284,8 @@ impl Store {
         let Some(loaded) = self.load(log, key) else {
             return;
         };
-        let eviction = Eviction {
-            client_id: String::from_utf8_lossy(&loaded.session.client_id).into_owned(),
-            disconnected_ms: loaded.session.status.detached_ms,
-        };
+        let disconnected_ms = loaded.session.status.detached_ms;
+        let eviction = loaded.session.eviction(EvictionCause::Absent { disconnected_ms });
         self.round.evictions.push(eviction);
         self.stats.evicted_sessions += 1;
         self.end_session(log, key);

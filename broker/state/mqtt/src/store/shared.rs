@@ -199,6 +199,8 @@ impl Store {
 
     pub(super) fn step_group(&mut self, log: &dyn Log, key: Key) -> Step {
         let max_parked = MAX_PARKED.min(self.max_record_bytes() / ENCODED_ENTRY_BYTES);
+        let now_ms = self.now_ms;
+        let max_absence_ms = self.limits.max_absence_ms;
         let Some((loaded, mut reader)) = self.reader(log, key) else {
             return Step::Stopped;
         };
@@ -222,6 +224,8 @@ impl Store {
             if qos == QoS::AtMostOnce || unable.count() as u64 >= members.all {
                 loaded.take(source, &mut reader);
             } else {
+                loaded.note_denial(position, now_ms, max_absence_ms);
+                reader.changes.save(loaded);
                 loaded.parked += 1;
             }
             return Step::Taken;

@@ -94,6 +94,14 @@ impl Store {
             self.changes.save(loaded);
         }
         self.changes.bytes += 2 * (ENCODED_ITEM_BYTES + filter.size());
+        if old.is_none()
+            && !loaded.session.is_peer
+            && let Some(edge) = (loaded.session.status.owner).and_then(|it| self.edges.get(&it.edge))
+            && !edge.access.0.is_empty()
+        {
+            let exclusions = edge.access.exclusions(&filter);
+            self.exclude(key, filter.clone(), exclusions);
+        }
         if !filter.share.is_empty() {
             self.count_member(
                 log,
@@ -104,6 +112,9 @@ impl Store {
             self.join(log, key, &filter, options);
             return Outcome::Done;
         }
+        let Some(loaded) = self.sessions.get_mut(&key) else {
+            return Outcome::Detached;
+        };
         if let Some(old) = old {
             self.routes.set(key, &filter, old.options, false);
         } else {
@@ -157,6 +168,9 @@ impl Store {
             return Outcome::NotFound;
         };
         loaded.text_bytes -= filter.size();
+        if loaded.session.exclusions.remove(filter).is_some() {
+            loaded.count_text();
+        }
         self.changes.save(loaded);
         if !filter.share.is_empty() {
             self.part(key, group_key(filter));

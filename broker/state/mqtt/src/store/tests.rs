@@ -1,6 +1,7 @@
 //! A store and its links, joined by a network that the tests control.
 
 mod backlogs;
+mod denials;
 mod faults;
 mod growth;
 mod imports;

@@ -1,9 +1,9 @@
 //! Keeps the messages that a user or a link may not receive, while those on other subjects continue.
 
-use super::Store;
-use super::loaded::{ENCODED_ENTRY_BYTES, ENCODED_ITEM_BYTES};
+use super::{EvictionCause, Store};
+use super::loaded::{ENCODED_ENTRY_BYTES, ENCODED_ITEM_BYTES, Loaded};
 use super::log::{IMPORTED, Log, MESSAGES, prefixed};
-use super::record::{Flight, Key, NO_KEY, seq_of};
+use super::record::{Denial, Flight, Key, NO_KEY, Position, seq_of};
 use super::shared::Refusal;
 use crate::session::{Message, QoS};
 
@@ -11,6 +11,8 @@ use crate::session::{Message, QoS};
 const MAX_SUBJECTS: usize = 10_000;
 /// With so many listed messages withheld, further ones stay in flight. So the window fills, and delivery pauses.
 pub(super) const MAX_PARKED: usize = 100_000;
+/// The least time between two drops of one session's withheld messages, each of which has an advisory.
+const DROP_PAUSE_MS: u64 = 60_000;
 
 fn has_subject(log: &dyn Log, seq: u64, subject: Vec<u8>) -> bool {
     !log.subjects(&[subject], seq..seq + 1, 1).is_empty()
@@ -21,7 +23,61 @@ fn is_in_run(log: &dyn Log, applied_seq: u64, subject: &[u8], seq: u64) -> bool 
     seq > applied_seq || has_subject(log, seq, prefixed(MESSAGES, subject))
 }
 
+impl Denial {
+    fn was_dropped_within(&self, period_ms: u64, now_ms: u64) -> bool {
+        (self.dropped_ms).is_some_and(|at| now_ms.saturating_sub(at) <= period_ms)
+    }
+}
+
+impl Loaded {
+    fn has_withheld(&self) -> bool {
+        !self.session.withheld.is_empty() || self.parked > 0
+    }
+
+    /// Precedes the withholding of a message. A denial continues through new offers of the same messages, and through a drop.
+    pub fn note_denial(&mut self, position: Position, now_ms: u64, max_absence_ms: u64) {
+        let continued = self.session.denial.filter(|it| {
+            self.has_withheld() || position <= it.last || it.was_dropped_within(max_absence_ms, now_ms)
+        });
+        self.session.denial = Some(Denial {
+            since_ms: continued.map_or(now_ms, |it| it.since_ms),
+            last: continued.map_or(position, |it| it.last.max(position)),
+            dropped_ms: continued.and_then(|it| it.dropped_ms),
+        });
+    }
+}
+
 impl Store {
+    /// Gives up what a session or group has withheld, because the share is full and its denial has lasted too long.
+    pub(super) fn drop_withheld(&mut self, log: &dyn Log, key: Key) {
+        self.load(log, key);
+        let Some(loaded) = self.sessions.get_mut(&key) else {
+            return;
+        };
+        let Some(mut denial) = loaded.session.denial else {
+            return;
+        };
+        let max_absence_ms = self.limits.max_absence_ms;
+        if loaded.has_withheld() {
+            let eviction = loaded.session.eviction(EvictionCause::Denied);
+            self.round.evictions.push(eviction);
+            denial.dropped_ms = Some(self.now_ms);
+            loaded.session.withheld.clear();
+            loaded.offered.clear();
+            loaded.session.listed.drain(..loaded.parked);
+            loaded.parked = 0;
+            loaded.count_text();
+            loaded.unqueue(&mut self.writer, &mut self.queued);
+            self.ready.insert(key);
+        }
+        // If the denial goes on, its messages must not fill the share for another whole period.
+        let elapsed_ms = max_absence_ms.saturating_sub(DROP_PAUSE_MS);
+        denial.since_ms = self.now_ms.saturating_sub(elapsed_ms);
+        loaded.session.denial = Some(denial).filter(|it| it.was_dropped_within(max_absence_ms, self.now_ms));
+        self.changes.save(loaded);
+        self.refresh(key);
+    }
+
     /// Ends the flights that follow a withheld message on its subject. They are sent again behind it.
     pub(super) fn recall_flights(&mut self, log: &dyn Log, key: Key) {
         let loaded = self.sessions.get(&key);
@@ -70,9 +126,12 @@ impl Store {
             .and_then(|it| it.message())
             .map(|it| it.subject.to_vec());
         // What a link denies is not meant for the domain behind it.
-        let Some(subject) =
-            subject.filter(|_| entry.qos > QoS::AtMostOnce && !loaded.session.is_peer)
-        else {
+        let is_owed = |subject: &Vec<u8>| {
+            entry.qos > QoS::AtMostOnce
+                && !loaded.session.is_peer
+                && !loaded.session.excludes(subject, entry.group)
+        };
+        let Some(subject) = subject.filter(is_owed) else {
             return self.decline(log, key, packet_id);
         };
         self.stats.withheld_messages += 1;
@@ -86,6 +145,8 @@ impl Store {
         let seq = seq_of(entry.position);
         let is_in_run = is_in_run(log, self.writer.applied_seq, &subject, seq);
         let has_space = loaded.record_bytes() + subject.len() + ENCODED_ITEM_BYTES <= max_bytes;
+        loaded.note_denial(entry.position, self.now_ms, self.limits.max_absence_ms);
+        self.changes.save(loaded);
         let withheld = &mut loaded.session.withheld;
         if is_in_run && let Some(from) = withheld.get_mut(&*subject) {
             *from = entry.position.min(*from);
@@ -101,7 +162,6 @@ impl Store {
             loaded.parked += 1;
         }
         // Any other message is a retained one, which stays where it is.
-        self.changes.save(loaded);
         self.end_flight(key, index);
     }
 

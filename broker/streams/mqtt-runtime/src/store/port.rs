@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use jetstream::api::advisory::{Advisory, MqttSessionEvicted};
+use jetstream::api::advisory::{Advisory, MqttSessionEvicted, MqttWithheldDropped};
 use jetstream::timestamp::Timestamp;
 use mqtt::frame;
 use mqtt::session::Filter;
-use mqtt::store::{Eviction, RetainedUpdate, Round};
+use mqtt::store::{Eviction, EvictionCause, RetainedUpdate, Round};
 use replicas::bus::{Handler, Outgoing, SubscriptionId};
 use replicas::env::Env;
 use replicas::replica::advisory;
@@ -173,12 +173,17 @@ impl<'a> Port<'a> {
         if evictions.is_empty() {
             return;
         }
-        let advisories = evictions.into_iter().map(|eviction| {
-            let event = MqttSessionEvicted {
-                client_id: eviction.client_id,
-                disconnected: Timestamp(eviction.disconnected_ms.saturating_mul(1_000_000) as i64),
+        let advisories = evictions.into_iter().map(|Eviction { client_id, cause }| {
+            let event = match cause {
+                EvictionCause::Absent { disconnected_ms } => {
+                    Advisory::MqttSessionEvicted(MqttSessionEvicted {
+                        client_id,
+                        disconnected: Timestamp(disconnected_ms.saturating_mul(1_000_000) as i64),
+                    })
+                }
+                EvictionCause::Denied => Advisory::MqttWithheldDropped(MqttWithheldDropped { client_id }),
             };
-            advisory::message(self.env, &Advisory::MqttSessionEvicted(event))
+            advisory::message(self.env, &event)
         });
         (self.env.bus).publish(&self.account, &Vec::from_iter(advisories));
     }

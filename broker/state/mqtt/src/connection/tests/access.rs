@@ -98,3 +98,24 @@ fn devices_cannot_subscribe_to_jetstream() {
     assert_eq!(device.written(), [0x90, 3, 0, 1, 0x80]);
     assert!(device.feeds().is_empty() && device.requests().is_empty());
 }
+
+#[test]
+fn only_the_first_grant_of_a_filter_excludes_what_is_denied() {
+    let mut device = resumed(&["partly/#"]);
+    device.subscribe(1, &["partly/#", "partly/+"]);
+    let expected = ["Subscribe partly.>", "Subscribe partly.*", "Exclude partly.*"];
+    assert_eq!(device.requests(), expected);
+
+    let mut device = Device::new(V311);
+    device.host.space = Some(Space::Ample);
+    device.log_in(&device.connect_packet("will", &[]));
+    device.event(unclaimed(&["a", "partly/#"]));
+    device.requests();
+    device.attach(&["a", "partly/#"]);
+    assert_eq!(device.requests(), ["Exclude partly.>"]);
+
+    // A store of feature level 5 would stop at the request.
+    let mut device = Device::connected(V311, &[]);
+    device.subscribe(1, &["partly/#"]);
+    assert_eq!(device.requests(), ["Subscribe partly.>"]);
+}
