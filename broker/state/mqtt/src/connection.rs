@@ -200,6 +200,8 @@ pub struct Machine {
     connect_packet: Option<Box<[u8]>>,
     /// The session had no user before this connection.
     has_claimed: bool,
+    /// See [`Event::Evicted`].
+    was_evicted: bool,
     will_subject: Option<Box<[u8]>>,
     /// The will's reply subject; empty if it has none.
     will_reply: Box<[u8]>,
@@ -254,6 +256,7 @@ impl Machine {
             assigned_id: Box::default(),
             connect_packet: None,
             has_claimed: false,
+            was_evicted: false,
             will_subject: None,
             will_reply: Box::default(),
             accepted_ms: None,
@@ -352,6 +355,7 @@ impl Machine {
                 self.restore(subscriptions, host);
             }
             (Event::Unclaimed(filters), Phase::Attaching) => self.claim(&filters, host)?,
+            (Event::Evicted, _) => self.was_evicted = true,
             (Event::Answer(outcome), _) => self.answer(outcome, host)?,
             (Event::Written(number, verdict), _) => {
                 self.written(number, verdict);

@@ -158,6 +158,8 @@ pub(crate) enum Push<'a> {
     Unclaimed(u64, Vec<Filter>),
     /// Ends every frame on a channel from feature level 6 on. An edge of release 0.4.0 stops reading at it.
     Space(Space),
+    /// Precedes [`Push::Attached`]. Only for a connect with a login.
+    Evicted(u64),
 }
 binary!(enum Push<'a> {
     0 => Body(packed, expiry_seconds),
@@ -167,4 +169,5 @@ binary!(enum Push<'a> {
     4 => Closed(connection, closure),
     5 => Unclaimed(connection, filters),
     6 => Space(space),
+    7 => Evicted(connection),
 });

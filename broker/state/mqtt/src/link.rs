@@ -391,6 +391,7 @@ impl Link {
                 Push::Unclaimed(connection, filters) => {
                     sorter.tell(connection, Event::Unclaimed(filters));
                 }
+                Push::Evicted(connection) => sorter.tell(connection, Event::Evicted),
                 Push::Space(space) => self.space = Some(space),
                 Push::Closed(connection, closure) => {
                     if (self.connections.get(&connection)).is_some_and(|it| !it.is_closing) {

@@ -288,7 +288,9 @@ pub enum Space {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// The connection has its session. Precedes all other events but [`Event::Closed`].
+    /// A full store has ended the previous session of this client id. [`Event::Attached`] follows.
+    Evicted,
+    /// The connection has its session. Precedes all other events but [`Event::Evicted`] and [`Event::Closed`].
     Attached {
         is_present: bool,
         subscriptions: Vec<(Filter, SubscriptionOptions)>,

@@ -5,7 +5,7 @@
 //!
 //! - `log`, `record`: what is stored; `writer`, `notes`: how; `import`: from another store; `recovery`: after an election.
 //! - `edges`: ops in, outcomes and pushes out; `requests`: one op; `access`: what an edge's links permit; `exchange`: the types.
-//! - `loaded`: the sessions in memory; `sessions`: their life; `wills`; `subscriptions`; `shared`: groups.
+//! - `loaded`: the sessions in memory; `sessions`: their life; `tombstones`; `wills`; `subscriptions`; `shared`: groups.
 //! - `inbound`, `publish`, `retained`: from a publish to the log; `admission`: what a full store refuses.
 //! - `backlog`: a session's next message; `delivery`: from there to its device; `withholding`: what it may not receive;
 //!   `exclusions`: what of that it is not owed.
@@ -40,6 +40,7 @@ mod shared;
 mod subscriptions;
 #[cfg(test)]
 mod tests;
+mod tombstones;
 mod wills;
 mod withholding;
 mod writer;
@@ -68,6 +69,7 @@ use self::publish::Postponed;
 use self::record::{Entry, Key, Position};
 use self::recovery::Rebuild;
 use self::subscriptions::Routes;
+use self::tombstones::Tombstones;
 use self::writer::Writer;
 use crate::limits::{Limits, Stats};
 use crate::session::{Filter, Message};
@@ -137,6 +139,7 @@ pub struct Store {
     /// The last change of a retained message is applied together with this sequence.
     retained_seq: u64,
     index: Index,
+    tombstones: Tombstones,
     rebuild: Option<Rebuild>,
     postponed: Vec<Postponed>,
     /// What was written since the stale sessions were last refreshed, and how many of them are due.
@@ -207,6 +210,7 @@ impl Store {
             notes,
             retained_seq: 0,
             index: Index::new(Claims::new(id, interest)),
+            tombstones: Tombstones::load(log),
             rebuild: Some(Rebuild::new(last_seq)),
             postponed: Vec::new(),
             unrefreshed_bytes: 0,

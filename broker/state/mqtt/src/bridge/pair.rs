@@ -289,6 +289,7 @@ impl Bridge {
             },
             Event::Closed(closure) => self.fail(closure),
             Event::Unclaimed(_) => self.fail(Closure::NotOwner),
+            Event::Evicted => {}
             Event::Written(..) => {}
         }
     }
@@ -311,6 +312,7 @@ impl Bridge {
             },
             Event::Closed(closure) => self.fail(closure),
             Event::Unclaimed(_) => self.fail(Closure::NotOwner),
+            Event::Evicted => {}
             Event::Deliver(_) | Event::Release(_) | Event::Written(..) => {}
         }
     }

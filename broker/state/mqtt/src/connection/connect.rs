@@ -16,6 +16,8 @@ use crate::{properties, topic};
 const MARKS_BYTES: usize = 128;
 /// Control packets must fit however small `max_payload` is.
 const MIN_PACKET_SIZE: usize = 512;
+/// The Reason String in the first CONNACK after an eviction.
+const EVICTED: &str = "the previous session ended: it was absent for too long while the backlog was full";
 
 impl Machine {
     /// The CONNECT is read twice, before and after the login, so that nothing of it has to be kept meanwhile.
@@ -212,6 +214,7 @@ impl Machine {
             maximum_packet_size: Some(self.max_packet_size as u32),
             topic_alias_maximum: Some(TOPIC_ALIAS_MAXIMUM),
             assigned_client_id: &self.assigned_id,
+            reason_string: if self.was_evicted { EVICTED } else { "" },
             ..ConnAck::default()
         };
         connack.encode(&mut packet, self.format.version, self.format.max_size);

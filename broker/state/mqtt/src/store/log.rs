@@ -12,6 +12,8 @@ pub const IMPORTED: &str = "$MQTT.i";
 pub const RETAINED: &str = "$MQTT.r.";
 /// Followed by its key, a session or the group of a shared subscription.
 pub const SESSIONS: &str = "$MQTT.s.";
+/// Followed by its key, the tombstone of an evicted session.
+pub const EVICTED: &str = "$MQTT.e.";
 /// The notes of one round.
 pub const NOTES: &str = "$MQTT.n";
 /// The summary of all subscriptions. A stream has it once an import is complete.

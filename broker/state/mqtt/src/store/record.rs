@@ -150,8 +150,10 @@ pub struct Status {
     /// When it detached or was imported, whichever is later.
     pub absent_ms: u64,
     pub will: Option<PackedWill>,
+    /// Its connection is told that the previous session of this client id was evicted.
+    pub follows_eviction: bool,
 }
-binary!(struct Status { owner, attached, expiry_seconds, detached_ms, absent_ms, will });
+binary!(struct Status { owner, attached, expiry_seconds, detached_ms, absent_ms, will, follows_eviction });
 
 /// The connection that has a session.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -82,6 +82,9 @@ impl Store {
             };
             self.create(key, session);
         }
+        let was_evicted = self.tombstones.take(key, &mut self.writer);
+        // An edge that sends no login would stop at the push, and a peer has no use for it.
+        let is_told = connect.login.is_some_and(|it| !it.is_peer);
         let will = connect.will.as_ref();
         let status = Status {
             owner: Some(Owner {
@@ -94,6 +97,7 @@ impl Store {
             attached: self.writer.end(),
             expiry_seconds: connect.expiry_seconds,
             will: will.map(|will| (will.delay_seconds, pack(&will.message))),
+            follows_eviction: was_evicted && is_told && !is_present,
             ..Status::default()
         };
         self.changes.bytes += will.map_or(0, |will| will.message.size());
@@ -122,6 +126,9 @@ impl Store {
             subscriptions: (subscriptions.map(|(filter, it)| (filter.clone(), it.options)))
                 .collect(),
         };
+        if loaded.session.status.follows_eviction {
+            self.push(owner.edge, &Push::Evicted(owner.connection));
+        }
         self.push(owner.edge, &attached);
     }
 
@@ -288,6 +295,7 @@ impl Store {
         let eviction = loaded.session.eviction(EvictionCause::Absent { disconnected_ms });
         self.round.evictions.push(eviction);
         self.stats.evicted_sessions += 1;
+        (self.tombstones).add(key, self.resources.share_bytes, &mut self.writer);
         self.end_session(log, key);
     }
 

@@ -119,3 +119,16 @@ fn only_the_first_grant_of_a_filter_excludes_what_is_denied() {
     device.subscribe(1, &["partly/#"]);
     assert_eq!(device.requests(), ["Subscribe partly.>"]);
 }
+
+#[test]
+fn the_connack_after_an_eviction_says_so_in_version_5() {
+    for version in [V311, V5] {
+        let mut device = Device::new(version);
+        device.log_in(&device.connect_packet("will", &[]));
+        device.event(Event::Evicted);
+        device.attach(&[]);
+        let connack = device.written();
+        assert_eq!(connack[2..4], [0, 0]);
+        assert_eq!(text(&connack).contains("absent for too long"), version == V5);
+    }
+}

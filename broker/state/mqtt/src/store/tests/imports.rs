@@ -104,3 +104,20 @@ fn an_imported_session_takes_over_the_backlog_of_an_existing_one() {
     );
     world.check_recovery();
 }
+
+#[test]
+fn the_absence_of_an_imported_session_counts_from_the_import() {
+    let mut world = World::new(Limits {
+        max_absence_ms: 10_000,
+        ..Limits::default()
+    });
+    world.resources.share_bytes = 1;
+    world.wait(60);
+    import(&mut world, |importer, log| {
+        importer.session(log, session("old", &["a"], &[]));
+    });
+    world.wait(9);
+    assert_eq!(world.evictions, []);
+    world.wait(2);
+    assert_eq!(world.evictions.len(), 1);
+}

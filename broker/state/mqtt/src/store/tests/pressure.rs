@@ -171,3 +171,34 @@ fn an_admission_has_no_effect_and_its_publish_is_never_refused() {
         Outcome::Committed
     );
 }
+
+#[test]
+fn the_latest_evicted_sessions_are_told_once() {
+    let mut world = World::new(Limits {
+        max_absence_ms: 10_000,
+        ..Limits::default()
+    });
+    world.fleet(100);
+    let writer = world.device("writer");
+    world.publish(writer, message("all", &"x".repeat(100_000)));
+    // A sixteenth of it has space for 64 tombstones.
+    world.resources.share_bytes = 64 << 10;
+    world.wait(12);
+    world.fail_over();
+    let evicted = Vec::from_iter(world.evictions.drain(..).map(|it| it.client_id));
+    assert_eq!(evicted.len(), 100);
+    let mut is_notified = |id: &str| {
+        let device = world.open(0, as_user(id, "user"));
+        let events = world.take(device);
+        assert!(matches!(events.last(), Some(Event::Attached { .. })));
+        events[0] == Event::Evicted
+    };
+    for (index, id) in evicted.iter().enumerate() {
+        assert_eq!(
+            [is_notified(id), is_notified(id)],
+            [index >= 36, false],
+            "{index}"
+        );
+    }
+    assert_eq!(world.log.count(&[b"$MQTT.e.*".to_vec()], 1), 0);
+}
