@@ -205,7 +205,10 @@ impl Loaded {
         *from = position + 1;
         reader.changes.save(self);
         let mut flights = self.session.progress.flights.iter();
-        !flights.any(|it| it.entry.position == position && it.entry.group == NO_KEY)
+        if flights.any(|it| it.entry.position == position && it.entry.group == NO_KEY) {
+            self.note_sent_ahead(position);
+        }
+        !self.session.sent_ahead.contains(&position)
     }
 
     fn read_retained(&mut self, reader: &mut Reader<'_>) {

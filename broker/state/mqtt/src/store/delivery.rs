@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::backlog::{Next, Reader};
 use super::loaded::{ENCODED_ENTRY_BYTES, Loaded};
 use super::log::Log;
-use super::record::{Entry, Flight, Key, Owner, seq_of};
+use super::record::{Entry, Flight, Key, NO_KEY, Owner, seq_of};
 use super::{ROUND_BYTES, ROUND_STEPS, Store, TICK_MS};
 use crate::frame::Push;
 use crate::session::{Outcome, QoS};
@@ -153,6 +153,7 @@ impl Store {
         let loaded = self.sessions.get_mut(&key)?;
         let Flight { number, entry, .. } = loaded.session.progress.flights.remove(index)?;
         loaded.excluded_flights.remove(&number);
+        loaded.stalled.remove(&number);
         loaded.flight_bytes -= entry.size as usize;
         loaded.waited_ms = 0;
         self.changes.note(loaded);
@@ -177,12 +178,22 @@ impl Store {
             return;
         };
         let flight = &loaded.session.progress.flights[index];
-        if loaded.excluded_flights.contains(&flight.number)
-            && let Some(stored) = self.writer.fetch(log, flight.entry.position)
+        let position = flight.entry.position;
+        let is_excluded = loaded.excluded_flights.contains(&flight.number);
+        let may_be_ahead = !loaded.session.withheld.is_empty() && flight.entry.group == NO_KEY;
+        if (is_excluded || may_be_ahead)
+            && let Some(stored) = self.writer.fetch(log, position)
             && let Some(message) = stored.message()
         {
-            loaded.lift_exclusions(message.subject);
-            self.changes.save(loaded);
+            if is_excluded {
+                loaded.lift_exclusions(message.subject);
+                self.changes.save(loaded);
+            }
+            let from = loaded.session.withheld.get(message.subject);
+            if may_be_ahead && from.is_some_and(|from| *from <= position) {
+                loaded.note_sent_ahead(position);
+                self.changes.save(loaded);
+            }
         }
         self.end_flight(key, index);
     }
@@ -294,7 +305,7 @@ impl Store {
         }
         let seq = seq_of(entry.position);
         // The group's claim may pass the message before this session is refreshed.
-        if entry.group != super::record::NO_KEY && loaded.footprint.pins.last() != Some(&seq) {
+        if entry.group != NO_KEY && loaded.footprint.pins.last() != Some(&seq) {
             loaded.footprint.pins.push(seq);
             self.index.claims.pin(seq);
         }
@@ -347,6 +358,29 @@ impl Store {
         }
     }
 
+    /// Pushes the stalled flights again.
+    pub(super) fn resend_stalled(&mut self, log: &dyn Log, key: Key) {
+        let (Some(owner), Some(loaded)) = (self.owner(key), self.sessions.get_mut(&key)) else {
+            return;
+        };
+        for id in std::mem::take(&mut loaded.stalled).into_iter().map(packet_id) {
+            if let Some(index) = self.sessions.get(&key).and_then(|it| it.flight(id)) {
+                self.push_flight(log, key, &owner, index, Cause::Overdue);
+            }
+        }
+    }
+
+    /// Gives up the stalled flights. One with QoS 2 is released, because the device may hold its identifier.
+    pub(super) fn drop_stalled(&mut self, log: &dyn Log, key: Key) {
+        let stalled = self.sessions.get(&key).map(|it| it.stalled.clone());
+        for id in stalled.into_iter().flatten().map(packet_id) {
+            if self.note_received(key, id) == Outcome::NotFound {
+                self.settle(key, id);
+            }
+        }
+        self.resend_stalled(log, key);
+    }
+
     #[inline]
     fn push_flight(&mut self, log: &dyn Log, key: Key, owner: &Owner, index: usize, cause: Cause) {
         let (Some(loaded), Some(edge)) =
@@ -358,6 +392,9 @@ impl Store {
         let qos = flight.entry.qos;
         if qos == QoS::AtMostOnce && cause == Cause::Overdue {
             return;
+        }
+        if cause != Cause::New {
+            loaded.repeated = loaded.repeated.max(flight.number);
         }
         let packet_id = packet_id(flight.number);
         let number = match cause {

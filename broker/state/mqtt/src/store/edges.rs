@@ -178,7 +178,7 @@ impl Store {
             return true;
         };
         self.restore_superseded_wills(head.edge);
-        self.set_access(head.edge, access);
+        self.set_access(log, head.edge, access);
         let before = progress.applied;
         let mut number = head.first;
         let mut is_finished = true;
@@ -222,7 +222,7 @@ impl Store {
     }
 
     /// Drops the wills that the edge's devices may no longer publish, and offers them what its links have denied so far.
-    fn set_access(&mut self, id: u64, access: &Access) {
+    fn set_access(&mut self, log: &dyn Log, id: u64, access: &Access) {
         let Some(edge) = self.edges.get_mut(&id).filter(|it| it.access != *access) else {
             return;
         };
@@ -231,7 +231,7 @@ impl Store {
             if (self.will_of(key)).is_some_and(|will| !access.may_publish(will.subject)) {
                 self.update(key, |session| session.status.will = None);
             }
-            self.reoffer(key);
+            self.reoffer(log, key);
         }
     }
 

@@ -92,6 +92,7 @@ impl Importer {
         // They name positions of another stream.
         session.progress.scans.clear();
         session.withheld.clear();
+        session.sent_ahead.clear();
         session.denial = None;
         for subscription in session.subscriptions.values_mut() {
             subscription.since = end;
@@ -195,6 +196,7 @@ fn take_over(session: &mut Session, old: Session) {
     session.user = session.user.take().or(old.user);
     session.progress.cursor = old.progress.cursor;
     session.withheld = old.withheld;
+    session.sent_ahead = old.sent_ahead;
     session.denial = old.denial;
     // A subscription that both have is owed what either is.
     (session.exclusions).retain(|filter, it| {

@@ -37,13 +37,15 @@ pub(super) struct Loaded {
     pub offered: BTreeSet<Box<[u8]>>,
     /// So many of the first listed messages are withheld.
     pub parked: usize,
+    /// The numbers of the flights that were denied, but could not be ended.
+    pub stalled: BTreeSet<u64>,
     /// The numbers of the flights that an exclusion covers.
     pub excluded_flights: BTreeSet<u64>,
 
     /// The number of the last flight that the current channel has carried.
     pub pushed: u64,
-    /// The number of the last flight that an earlier connection may have received.
-    pub inherited: u64,
+    /// The number of the last flight that the device may have received before its latest push.
+    pub repeated: u64,
     pub flight_bytes: usize,
     /// Time without an acknowledgement.
     pub waited_ms: u64,
@@ -158,7 +160,7 @@ impl Loaded {
         let session = &self.session;
         let will = session.status.will.as_ref();
         ENCODED_ITEM_BYTES * (4 + session.subscriptions.len() + session.withheld.len())
-            + ENCODED_ENTRY_BYTES * session.listed.len()
+            + ENCODED_ENTRY_BYTES * (session.listed.len() + session.sent_ahead.len())
             + session.client_id.len()
             + will.map_or(0, |(_, packed)| packed.len())
             + self.text_bytes

@@ -102,13 +102,15 @@ pub struct Session {
     pub listed: VecDeque<Entry>,
     /// For each subject that the user could not receive, the position of its first message that has not been sent.
     pub withheld: BTreeMap<Box<[u8]>, Position>,
+    /// Messages that were sent although an earlier one of their subject is withheld. They are not sent again.
+    pub sent_ahead: BTreeSet<Position>,
     /// Present from the first withheld message on. It may outlast them.
     pub denial: Option<Denial>,
     /// For some subscriptions, what they are not owed.
     pub exclusions: BTreeMap<Filter, Vec<Exclusion>>,
     pub progress: Progress,
 }
-binary!(struct Session { client_id, user, is_peer, members, created, status, subscriptions, listed, withheld, denial, exclusions, progress });
+binary!(struct Session { client_id, user, is_peer, members, created, status, subscriptions, listed, withheld, sent_ahead, denial, exclusions, progress });
 
 /// A period in which a session or group has had withheld messages without a break.
 #[derive(Clone, Copy, Debug, PartialEq)]

@@ -127,7 +127,7 @@ impl Store {
             Request::Committed(packet_id, ticket) => self.note_committed(key, packet_id, ticket),
             Request::Settle(packet_id) => self.acknowledge(log, key, packet_id),
             Request::Withhold(packet_id) => self.withhold(log, key, packet_id),
-            Request::Reoffer => self.reoffer(key),
+            Request::Reoffer => self.reoffer(log, key),
             Request::Exclude(filter, exclusions) => self.exclude(key, filter, exclusions),
         }
         Outcome::Done

@@ -141,7 +141,8 @@ impl Store {
             let replaced = edge.sessions.insert(owner.connection, key);
             self.stats.connected_sessions += u64::from(replaced.is_none());
         }
-        loaded.inherited = loaded.session.progress.sent;
+        loaded.repeated = loaded.session.progress.sent;
+        loaded.stalled.clear();
         loaded.reoffer(&mut self.writer, &mut self.queued);
         let shared = loaded.session.shared_subscriptions();
         self.activate(log, key);

@@ -11,6 +11,8 @@ use crate::session::{Message, QoS};
 const MAX_SUBJECTS: usize = 10_000;
 /// With so many listed messages withheld, further ones stay in flight. So the window fills, and delivery pauses.
 pub(super) const MAX_PARKED: usize = 100_000;
+/// The most messages that a session remembers as sent ahead. No window is larger.
+const MAX_SENT_AHEAD: usize = u16::MAX as usize;
 /// The least time between two drops of one session's withheld messages, each of which has an advisory.
 const DROP_PAUSE_MS: u64 = 60_000;
 
@@ -31,7 +33,20 @@ impl Denial {
 
 impl Loaded {
     fn has_withheld(&self) -> bool {
-        !self.session.withheld.is_empty() || self.parked > 0
+        !self.session.withheld.is_empty() || self.parked > 0 || !self.stalled.is_empty()
+    }
+
+    /// Records that a message was sent, although the session will go back to an earlier one of its subject. That happens when
+    /// a permission returns while both are on their way.
+    pub fn note_sent_ahead(&mut self, position: Position) {
+        let session = &mut self.session;
+        let flights = session.progress.flights.iter().map(|it| it.entry.position);
+        let first = flights.chain(session.withheld.values().copied()).min();
+        session.sent_ahead = session.sent_ahead.split_off(&first.unwrap_or(position));
+        session.sent_ahead.insert(position);
+        if session.sent_ahead.len() > MAX_SENT_AHEAD {
+            session.sent_ahead.pop_first();
+        }
     }
 
     /// Precedes the withholding of a message. A denial continues through new offers of the same messages, and through a drop.
@@ -75,10 +90,12 @@ impl Store {
         denial.since_ms = self.now_ms.saturating_sub(elapsed_ms);
         loaded.session.denial = Some(denial).filter(|it| it.was_dropped_within(max_absence_ms, self.now_ms));
         self.changes.save(loaded);
+        self.drop_stalled(log, key);
         self.refresh(key);
     }
 
-    /// Ends the flights that follow a withheld message on its subject. They are sent again behind it.
+    /// Ends the flights that follow a withheld message on its subject. They are sent again behind it. One with QoS 2 stays,
+    /// because the device may have it.
     pub(super) fn recall_flights(&mut self, log: &dyn Log, key: Key) {
         let loaded = self.sessions.get(&key);
         let Some(session) = loaded
@@ -89,14 +106,8 @@ impl Store {
         };
         let applied_seq = self.writer.applied_seq;
         let mut recalled = Vec::new();
-        for (
-            index,
-            Flight {
-                entry, is_received, ..
-            },
-        ) in session.progress.flights.iter().enumerate()
-        {
-            if !is_received
+        for (index, Flight { entry, .. }) in session.progress.flights.iter().enumerate() {
+            if entry.qos < QoS::ExactlyOnce
                 && entry.group == NO_KEY
                 && let Some(stored) = self.writer.fetch(log, entry.position)
                 && let Some(Message { subject, .. }) = stored.message()
@@ -107,7 +118,12 @@ impl Store {
             }
         }
         for index in recalled.into_iter().rev() {
-            self.end_flight(key, index);
+            if let Some(entry) = self.end_flight(key, index)
+                && let Some(loaded) = self.sessions.get_mut(&key)
+                && loaded.session.sent_ahead.remove(&entry.position)
+            {
+                self.changes.save(loaded);
+            }
         }
     }
 
@@ -120,6 +136,11 @@ impl Store {
             return;
         };
         let flight = &loaded.session.progress.flights[index];
+        // The device has answered an earlier push of it.
+        if flight.is_received {
+            return;
+        }
+        let number = flight.number;
         let entry = flight.entry.clone();
         let stored = self.writer.fetch(log, entry.position);
         let subject = stored
@@ -135,9 +156,11 @@ impl Store {
             return self.decline(log, key, packet_id);
         };
         self.stats.withheld_messages += 1;
-        // An earlier connection may have received it, so it has to keep its packet identifier.
-        if entry.qos == QoS::ExactlyOnce && flight.number <= loaded.inherited {
-            return;
+        // The device may have received it before, so it has to keep its packet identifier.
+        if entry.qos == QoS::ExactlyOnce && number <= loaded.repeated {
+            loaded.note_denial(entry.position, self.now_ms, self.limits.max_absence_ms);
+            loaded.stalled.insert(number);
+            return self.changes.save(loaded);
         }
         if entry.group != NO_KEY {
             return self.give_back(log, key, index, Some(Refusal::ForNow));
@@ -147,6 +170,7 @@ impl Store {
         let has_space = loaded.record_bytes() + subject.len() + ENCODED_ITEM_BYTES <= max_bytes;
         loaded.note_denial(entry.position, self.now_ms, self.limits.max_absence_ms);
         self.changes.save(loaded);
+        loaded.session.sent_ahead.remove(&entry.position);
         let withheld = &mut loaded.session.withheld;
         if is_in_run && let Some(from) = withheld.get_mut(&*subject) {
             *from = entry.position.min(*from);
@@ -156,6 +180,7 @@ impl Store {
             withheld.insert(subject.into(), entry.position);
         } else if is_in_run || has_subject(log, seq, IMPORTED.into()) {
             if loaded.parked >= MAX_PARKED.min(max_bytes / ENCODED_ENTRY_BYTES) {
+                loaded.stalled.insert(number);
                 return;
             }
             loaded.session.listed.insert(loaded.parked, entry);
@@ -179,7 +204,7 @@ impl Store {
         self.settle(key, packet_id);
     }
 
-    pub(super) fn reoffer(&mut self, key: Key) {
+    pub(super) fn reoffer(&mut self, log: &dyn Log, key: Key) {
         let Some(loaded) = self.sessions.get_mut(&key) else {
             return;
         };
@@ -188,5 +213,6 @@ impl Store {
         for group in loaded.groups.clone() {
             self.reoffer_to_member(group, key);
         }
+        self.resend_stalled(log, key);
     }
 }

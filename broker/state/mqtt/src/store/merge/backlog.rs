@@ -36,7 +36,12 @@ fn entry_for(
 ) -> Result<Option<Entry>, &'static str> {
     let message = stored.message().ok_or(MALFORMED)?;
     let withheld = session.withheld.get(message.subject);
-    let is_due = position >= session.progress.cursor || withheld.is_some_and(|at| position >= *at);
+    let is_sent = || {
+        let mut flights = session.progress.flights.iter();
+        session.sent_ahead.contains(&position)
+            || flights.any(|it| it.entry.position == position && it.entry.group == NO_KEY)
+    };
+    let is_due = position >= session.progress.cursor || withheld.is_some_and(|at| position >= *at && !is_sent());
     if !is_due || session.is_peer && stored.publisher == NO_KEY {
         return Ok(None);
     }

@@ -3,7 +3,7 @@
 use super::permissions::drain_permitted;
 use super::*;
 use crate::session::Exclusion;
-use crate::session::QoS::AtLeastOnce;
+use crate::session::QoS::{AtLeastOnce, ExactlyOnce};
 use crate::store::EvictionCause;
 
 /// Subscribes as a user who is denied `secret.>`.
@@ -144,4 +144,76 @@ fn a_denial_that_has_ended_does_not_shorten_the_next() {
         assert_eq!(world.drain(reader), ["kept"]);
     }
     assert_eq!(world.evictions, []);
+}
+
+/// Connects a reader with QoS 2, and sends it these payloads on `secret`.
+fn exactly_once(world: &mut World, connect: Connect<'_>, payloads: &[&str]) -> (Device, Vec<Delivery>) {
+    let (reader, _) = world.connect(0, connect);
+    let writer = world.device("writer");
+    world.subscribe(reader, ">", ExactlyOnce);
+    for payload in payloads {
+        let message = Message {
+            qos: ExactlyOnce,
+            ..message("secret", payload)
+        };
+        world.publish(writer, message);
+        world.ask(writer, Request::Release(1));
+    }
+    (reader, world.deliveries(reader))
+}
+
+fn packet_ids(deliveries: &[Delivery]) -> Vec<u16> {
+    deliveries.iter().map(|it| it.packet_id).collect()
+}
+
+#[test]
+fn a_withheld_redelivery_keeps_its_packet_identifier() {
+    let mut world = World::new(Limits::default());
+    let connect = Connect {
+        resend_ms: 1500,
+        ..persistent("reader")
+    };
+    let (reader, _) = exactly_once(&mut world, connect, &["1"]);
+    world.wait(2);
+    assert_eq!(packet_ids(&world.deliveries(reader)), [1]);
+    world.send(reader, Request::Withhold(1));
+    world.send(reader, Request::Reoffer);
+    assert_eq!(packet_ids(&world.deliveries(reader)), [1]);
+    world.send(reader, Request::Settle(1));
+    assert_eq!(world.stored_messages(), 0);
+    assert_eq!(world.take(reader), []);
+}
+
+#[test]
+fn a_message_that_passed_a_withheld_one_is_not_sent_again() {
+    for fails_over in [false, true] {
+        let mut world = World::new(Limits::default());
+        let (reader, _) = exactly_once(&mut world, persistent("reader"), &["1", "2", "3"]);
+        // The permission returns after the first. The device completes the second, and is slow with the third.
+        world.send(reader, Request::Withhold(1));
+        world.send(reader, Request::Settle(2));
+        world.check_recovery();
+        match fails_over {
+            true => world.fail_over(),
+            false => world.send(reader, Request::Reoffer),
+        }
+        assert_eq!(world.drain(reader), ["1"]);
+        world.send(reader, Request::Settle(3));
+        assert_eq!(world.stored_messages(), 0);
+        assert_eq!(world.take(reader), []);
+    }
+}
+
+#[test]
+fn a_full_share_releases_a_flight_that_has_long_been_denied() {
+    let mut world = World::new(Limits {
+        max_absence_ms: 10_000,
+        ..Limits::default()
+    });
+    exactly_once(&mut world, persistent("reader"), &["1"]);
+    let reader = world.device("reader");
+    assert!(drain_permitted(&mut world, reader).is_empty());
+    world.resources.share_bytes = 1;
+    world.wait(11);
+    assert_eq!(world.take(reader), [Event::Release(1)]);
 }
