@@ -124,6 +124,7 @@ impl Importer {
             }
         }
         session.progress.listed = session.listed.len();
+        session.progress.subscribed.clear();
         self.writer
             .put(session_subject(key), encode(&session), true, None);
         if session.status.owner.is_some() {

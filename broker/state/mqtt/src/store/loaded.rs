@@ -53,7 +53,7 @@ pub(super) struct Loaded {
     pub groups: Vec<Key>,
     pub group: Option<Box<Group>>,
 
-    is_unsaved: bool,
+    pub is_unsaved: bool,
     pub is_unnoted: bool,
     pub is_stale: bool,
 }
@@ -152,7 +152,8 @@ impl Loaded {
     fn progress_bytes(&self) -> usize {
         let progress = &self.session.progress;
         let publishes = progress.unreleased.len() + progress.tickets.len();
-        ENCODED_ITEM_BYTES * (1 + 2 * progress.scans.len())
+        ENCODED_ITEM_BYTES * (1 + 2 * progress.scans.len() + progress.subscribed.len())
+            + progress.subscribed.keys().map(|it| it.size()).sum::<usize>()
             + ENCODED_ENTRY_BYTES * (progress.flights.len() + publishes)
     }
 
@@ -254,6 +255,7 @@ impl Store {
             };
             loaded.is_unsaved = false;
             loaded.session.progress.listed = loaded.session.listed.len();
+            loaded.session.progress.subscribed.clear();
             let payload = encode(&loaded.session);
             self.writer.put(session_subject(key), payload, true, None);
         }

@@ -188,8 +188,10 @@ pub struct Progress {
     pub tickets: BTreeMap<u16, u64>,
     /// The unreleased publishes that their stream has.
     pub committed: BTreeSet<u16>,
+    /// The newest subscriptions, if the session's own record lacks them.
+    pub subscribed: BTreeMap<Filter, Subscription>,
 }
-binary!(struct Progress { cursor, listed, sent, flights, scans, unreleased, tickets, committed });
+binary!(struct Progress { cursor, listed, sent, flights, scans, unreleased, tickets, committed, subscribed });
 
 /// A message for one session.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -334,6 +336,7 @@ impl Session {
     pub fn advance(&mut self, progress: Progress) {
         let sent = self.listed.len().saturating_sub(progress.listed);
         self.listed.drain(..sent);
+        self.subscriptions.extend(progress.subscribed.clone());
         self.progress = progress;
     }
 }

@@ -35,6 +35,10 @@ impl Store {
                 self.changes.stale.push_back(key);
             } else if std::mem::take(&mut loaded.is_stale) && loaded.is_present {
                 loaded.shrink();
+                // Otherwise every later note would repeat them.
+                if !loaded.session.progress.subscribed.is_empty() {
+                    self.changes.save(loaded);
+                }
                 self.refresh(key);
             }
         }

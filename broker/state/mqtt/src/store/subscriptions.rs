@@ -11,6 +11,8 @@ use crate::session::{Filter, Outcome, RetainHandling, SubscriptionOptions};
 
 /// Of a filter's subject and share name together.
 const MAX_FILTER_BYTES: usize = 4096;
+/// A session with so many subscriptions notes new ones, and writes its record only for several at a time.
+const MANY_SUBSCRIPTIONS: usize = 64;
 /// A session with so many unfinished scans gets no second one for the same filter.
 const MAX_REPEATED_SCANS: usize = 1024;
 
@@ -89,8 +91,15 @@ impl Store {
         if old.is_none() {
             loaded.text_bytes += filter.size();
         }
-        // Many devices repeat their subscriptions whenever they connect.
-        if old != Some(subscription) {
+        let count = loaded.session.subscriptions.len();
+        let noted = &mut loaded.session.progress.subscribed;
+        // Each note repeats all that are noted, so the square root gives the least writing.
+        let is_noted = old.is_none() && !loaded.is_unsaved && count >= MANY_SUBSCRIPTIONS && noted.len() < count.isqrt();
+        if is_noted {
+            noted.insert(filter.clone(), subscription);
+            self.changes.note(loaded);
+        } else if old != Some(subscription) {
+            // Many devices repeat their subscriptions unchanged whenever they connect.
             self.changes.save(loaded);
         }
         self.changes.bytes += 2 * (ENCODED_ITEM_BYTES + filter.size());

@@ -91,3 +91,27 @@ fn the_most_subscriptions_of_a_session_take_few_rounds() {
     }
     assert_eq!(world.store.stats().subscriptions, count as u64);
 }
+
+#[test]
+fn single_subscribes_do_not_each_rewrite_their_session() {
+    let mut world = World::new(Limits::default());
+    let [reader, writer] = ["reader", "writer"].map(|id| world.device(id));
+    let count = 1000;
+    for number in 0..count {
+        world.subscribe(reader, &format!("d.{number}"), QoS::AtLeastOnce);
+    }
+    let subject = crate::store::log::session_subject(session_key(b"reader"));
+    let record = world.log.last(&subject).unwrap();
+    let rewritten = count * record.payload.len() / 2;
+    assert!(world.log.written_bytes < rewritten as u64 / 6);
+
+    // The last one is only in a note.
+    assert!(Session::decode(&record.payload).unwrap().subscriptions.len() < count);
+    world.fail_over();
+    world.publish(writer, message("d.999", "x"));
+    assert_eq!(world.drain(reader), ["x"]);
+    world.wait(1);
+    world.check_recovery();
+    let record = world.log.last(&subject).unwrap();
+    assert_eq!(Session::decode(&record.payload).unwrap().subscriptions.len(), count);
+}
