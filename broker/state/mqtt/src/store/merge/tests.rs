@@ -1,5 +1,5 @@
 use super::Merger;
-use crate::session::QoS;
+use crate::session::{Message, QoS};
 use crate::test_site::{MemoryLog, Site, message, retained};
 
 fn site(id: u64) -> Site {
@@ -13,6 +13,14 @@ fn merged(mut backup: Site, live: &Site) -> Site {
         backup.log.apply(commit);
     }
     Site::open(3, backup.log, now_ms)
+}
+
+/// The store retains a will only if it has the marks that an edge gives it.
+fn will(subject: &str) -> Message<&[u8]> {
+    Message {
+        headers: b"NATS/1.0\r\nNmqtt-Pub:1\r\n\r\n",
+        ..retained(subject, "offline")
+    }
 }
 
 /// Publishes each payload at QoS 1.
@@ -80,7 +88,7 @@ fn a_group_keeps_both_backlogs() {
 fn live_retained_messages_win_over_the_backup_and_its_wills() {
     let mut backup = site(1);
     for name in ["pump", "valve"] {
-        let number = backup.connect(name, Some(retained(name, "offline")));
+        let number = backup.connect(name, Some(will(name)));
         backup.device(number).publish(retained(name, "online"));
         backup.device(number).publish(retained("config", "old"));
         backup.device(number).publish(retained("kept", "old"));
@@ -91,7 +99,7 @@ fn live_retained_messages_win_over_the_backup_and_its_wills() {
     let pump = live.connect("pump-2", None);
     live.device(pump).publish(retained("pump", "online"));
     live.device(pump).publish(retained("config", "new"));
-    let boiler = live.connect("boiler", Some(retained("boiler", "offline")));
+    let boiler = live.connect("boiler", Some(will("boiler")));
     live.device(boiler).publish(retained("boiler", "online"));
     live.run_for(1000);
 
