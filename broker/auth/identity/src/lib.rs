@@ -31,7 +31,6 @@ pub use creds::Creds;
 pub use distinguished::DistinguishedName;
 pub use login::{CalloutGrant, Limits, Login, TokenGrant};
 pub use permissions::{
-    DeliveryRules,
-    CLIENT_ID, MalformedDeny, PermissionRules, Permissions, ResponseRules, SubjectRules,
-    UnfitClientId,
+    CLIENT_ID, DeliveryRules, MalformedDeny, PermissionRules, Permissions, ResponseRules,
+    SubjectRules, UnfitClientId,
 };

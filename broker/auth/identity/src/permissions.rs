@@ -354,7 +354,9 @@ impl Permissions {
 
     /// The subjects that are allowed and denied to the deliveries of this subscription. `None` allows everything.
     pub fn delivery_rules(&self, subject: &[u8], queue: Option<&[u8]>) -> DeliveryRules<'_> {
-        let without_inboxes = self.without_inboxes().filter(|_| inboxes::are_spanned_by(subject));
+        let without_inboxes = self
+            .without_inboxes()
+            .filter(|_| inboxes::are_spanned_by(subject));
         let Some(compiled) = &without_inboxes.unwrap_or(self).compiled else {
             return (None, Vec::new());
         };

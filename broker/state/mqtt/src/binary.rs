@@ -6,8 +6,8 @@ use std::sync::Arc;
 use primitives::varint;
 
 use crate::session::{
-    Closure, Connect, Exclusion, Filter, Login, Message, Outcome, QoS, Request, RetainHandling, Space,
-    SubscriptionOptions, Will,
+    Closure, Connect, Exclusion, Filter, Login, Message, Outcome, QoS, Request, RetainHandling,
+    Space, SubscriptionOptions, Will,
 };
 
 pub(crate) trait Binary<'a>: Sized {

@@ -331,12 +331,14 @@ impl Exclusion {
     /// What some permissions deny of a filter. An `allowed` of `None` allows everything.
     pub fn of(filter: &Filter, allowed: Option<&[&[u8]]>, denied: &[&[u8]]) -> Vec<Exclusion> {
         let overlapping = |patterns: &[&[u8]]| -> Vec<Box<[u8]>> {
-            let overlaps = |pattern: &[u8]| filter.subjects().any(|it| subject::overlaps(it, pattern));
+            let overlaps =
+                |pattern: &[u8]| filter.subjects().any(|it| subject::overlaps(it, pattern));
             let found = patterns.iter().copied().filter(|it| overlaps(it));
             found.map(Box::from).collect()
         };
         let is_too_wide = |allowed: &&[&[u8]]| {
-            let is_allowed = |wanted: &[u8]| allowed.iter().any(|it| subject::is_subset(wanted, it));
+            let is_allowed =
+                |wanted: &[u8]| allowed.iter().any(|it| subject::is_subset(wanted, it));
             !filter.subjects().all(is_allowed)
         };
         let rest = allowed.filter(is_too_wide).map(overlapping);

@@ -17,7 +17,8 @@ const MARKS_BYTES: usize = 128;
 /// Control packets must fit however small `max_payload` is.
 const MIN_PACKET_SIZE: usize = 512;
 /// The Reason String in the first CONNACK after an eviction.
-const EVICTED: &str = "the previous session ended: it was absent for too long while the backlog was full";
+const EVICTED: &str =
+    "the previous session ended: it was absent for too long while the backlog was full";
 
 impl Machine {
     /// The CONNECT is read twice, before and after the login, so that nothing of it has to be kept meanwhile.

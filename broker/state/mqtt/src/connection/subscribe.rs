@@ -106,7 +106,9 @@ impl Machine {
         for (filter, options) in subscriptions {
             let feed = self.feed_for(&filter, &options);
             self.apply_permissions(&feed, host);
-            if self.has_claimed && let Some(request) = exclude_request(&filter, host) {
+            if self.has_claimed
+                && let Some(request) = exclude_request(&filter, host)
+            {
                 host.request(&request);
             }
         }

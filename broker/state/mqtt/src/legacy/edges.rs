@@ -237,7 +237,10 @@ impl Store {
         packed: Option<Bytes>,
     ) -> Outcome {
         match request {
-            Request::Connect(_) | Request::Withhold(_) | Request::Reoffer | Request::Exclude(..) => {}
+            Request::Connect(_)
+            | Request::Withhold(_)
+            | Request::Reoffer
+            | Request::Exclude(..) => {}
             // No edge sends these to a store that has not pushed its space.
             Request::Admit { .. } | Request::PublishAdmitted { .. } => {
                 return Outcome::QuotaExceeded;

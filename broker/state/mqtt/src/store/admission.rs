@@ -61,7 +61,10 @@ impl Store {
 
     pub(super) fn memory_bytes(&self) -> usize {
         let queue_bytes = 2 * size_of::<super::record::Entry>() * self.queued;
-        self.index.memory_bytes() + self.tombstones.memory_bytes() + self.writer.memory_bytes() + queue_bytes
+        self.index.memory_bytes()
+            + self.tombstones.memory_bytes()
+            + self.writer.memory_bytes()
+            + queue_bytes
     }
 
     pub(super) fn max_memory_bytes(&self) -> usize {

@@ -363,7 +363,10 @@ impl Store {
         let (Some(owner), Some(loaded)) = (self.owner(key), self.sessions.get_mut(&key)) else {
             return;
         };
-        for id in std::mem::take(&mut loaded.stalled).into_iter().map(packet_id) {
+        for id in std::mem::take(&mut loaded.stalled)
+            .into_iter()
+            .map(packet_id)
+        {
             if let Some(index) = self.sessions.get(&key).and_then(|it| it.flight(id)) {
                 self.push_flight(log, key, &owner, index, Cause::Overdue);
             }

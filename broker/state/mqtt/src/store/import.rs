@@ -202,11 +202,14 @@ fn take_over(session: &mut Session, old: Session) {
     // A subscription that both have is owed what either is.
     (session.exclusions).retain(|filter, it| {
         let known = old.exclusions.get(filter);
-        it.retain(|it| !old.subscriptions.contains_key(filter) || known.is_some_and(|known| known.contains(it)));
+        it.retain(|it| {
+            !old.subscriptions.contains_key(filter) || known.is_some_and(|known| known.contains(it))
+        });
         !it.is_empty()
     });
     let exclusions = old.exclusions.into_iter();
-    (session.exclusions).extend(exclusions.filter(|(it, _)| !session.subscriptions.contains_key(it)));
+    (session.exclusions)
+        .extend(exclusions.filter(|(it, _)| !session.subscriptions.contains_key(it)));
     for (filter, old) in old.subscriptions {
         session.subscriptions.entry(filter).or_insert(old).since = old.since;
     }

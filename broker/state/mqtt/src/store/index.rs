@@ -42,7 +42,9 @@ impl Footprint {
             }
         }
         let exclusions = session.exclusions.iter();
-        text_bytes += exclusions.map(|(filter, it)| exclusion_bytes(filter, it)).sum::<usize>();
+        text_bytes += exclusions
+            .map(|(filter, it)| exclusion_bytes(filter, it))
+            .sum::<usize>();
         let withheld = session.withheld.iter().map(|(subject, from)| Claim {
             filter: subject.clone(),
             from: *from,

@@ -153,7 +153,11 @@ impl Loaded {
         let progress = &self.session.progress;
         let publishes = progress.unreleased.len() + progress.tickets.len();
         ENCODED_ITEM_BYTES * (1 + 2 * progress.scans.len() + progress.subscribed.len())
-            + progress.subscribed.keys().map(|it| it.size()).sum::<usize>()
+            + progress
+                .subscribed
+                .keys()
+                .map(|it| it.size())
+                .sum::<usize>()
             + ENCODED_ENTRY_BYTES * (progress.flights.len() + publishes)
     }
 

@@ -12,9 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use self::backlog::list_backlog;
 use super::log::{RETAINED, SESSIONS, prefixed, session_subject};
 use super::notes::{Noted, Notes};
-use super::record::{
-    self, EdgeProgress, Entry, Key, Position, Session, Stored, seq_of, start_of,
-};
+use super::record::{self, EdgeProgress, Entry, Key, Position, Session, Stored, seq_of, start_of};
 use super::{Change, Commit, Importer, Log, Record};
 use crate::binary::unpack;
 
@@ -116,7 +114,8 @@ struct Preparation {
 impl Preparation {
     fn new(base: &dyn Log, live: &dyn Log) -> Result<Preparation, &'static str> {
         let (_, noted) = Notes::load(base)?;
-        let mut keys: BTreeMap<Key, bool> = noted.sessions.keys().map(|key| (*key, false)).collect();
+        let mut keys: BTreeMap<Key, bool> =
+            noted.sessions.keys().map(|key| (*key, false)).collect();
         let mut reader = Reader::below(SESSIONS);
         while let Some(record) = reader.read(live) {
             let session = Session::decode(&record.payload).ok_or(MALFORMED)?;

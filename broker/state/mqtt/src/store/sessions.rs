@@ -293,7 +293,9 @@ impl Store {
             return;
         };
         let disconnected_ms = loaded.session.status.detached_ms;
-        let eviction = loaded.session.eviction(EvictionCause::Absent { disconnected_ms });
+        let eviction = loaded
+            .session
+            .eviction(EvictionCause::Absent { disconnected_ms });
         self.round.evictions.push(eviction);
         self.stats.evicted_sessions += 1;
         (self.tombstones).add(key, self.resources.share_bytes, &mut self.writer);

@@ -94,7 +94,10 @@ impl Store {
         let count = loaded.session.subscriptions.len();
         let noted = &mut loaded.session.progress.subscribed;
         // Each note repeats all that are noted, so the square root gives the least writing.
-        let is_noted = old.is_none() && !loaded.is_unsaved && count >= MANY_SUBSCRIPTIONS && noted.len() < count.isqrt();
+        let is_noted = old.is_none()
+            && !loaded.is_unsaved
+            && count >= MANY_SUBSCRIPTIONS
+            && noted.len() < count.isqrt();
         if is_noted {
             noted.insert(filter.clone(), subscription);
             self.changes.note(loaded);
@@ -105,7 +108,8 @@ impl Store {
         self.changes.bytes += 2 * (ENCODED_ITEM_BYTES + filter.size());
         if old.is_none()
             && !loaded.session.is_peer
-            && let Some(edge) = (loaded.session.status.owner).and_then(|it| self.edges.get(&it.edge))
+            && let Some(edge) =
+                (loaded.session.status.owner).and_then(|it| self.edges.get(&it.edge))
             && !edge.access.0.is_empty()
         {
             let exclusions = edge.access.exclusions(&filter);

@@ -27,7 +27,9 @@ impl Tombstones {
         };
         let filters = [prefixed(EVICTED, b"*")];
         let found = log.subjects(&filters, 1..log.last_seq() + 1, MAX_TOMBSTONES as usize);
-        let keys = found.iter().filter_map(|(seq, subject)| Some((*seq, parse(subject)?)));
+        let keys = found
+            .iter()
+            .filter_map(|(seq, subject)| Some((*seq, parse(subject)?)));
         let keys = BTreeMap::from_iter(keys);
         Tombstones {
             seqs: keys.iter().map(|(seq, key)| (*key, *seq)).collect(),

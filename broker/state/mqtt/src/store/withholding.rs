@@ -1,10 +1,10 @@
 //! Keeps the messages that a user or a link may not receive, while those on other subjects continue.
 
-use super::{EvictionCause, Store};
 use super::loaded::{ENCODED_ENTRY_BYTES, ENCODED_ITEM_BYTES, Loaded};
 use super::log::{IMPORTED, Log, MESSAGES, prefixed};
 use super::record::{Denial, Flight, Key, NO_KEY, Position, seq_of};
 use super::shared::Refusal;
+use super::{EvictionCause, Store};
 use crate::session::{Message, QoS};
 
 /// Of one session. The messages on further subjects are listed one by one.
@@ -52,7 +52,9 @@ impl Loaded {
     /// Precedes the withholding of a message. A denial continues through new offers of the same messages, and through a drop.
     pub fn note_denial(&mut self, position: Position, now_ms: u64, max_absence_ms: u64) {
         let continued = self.session.denial.filter(|it| {
-            self.has_withheld() || position <= it.last || it.was_dropped_within(max_absence_ms, now_ms)
+            self.has_withheld()
+                || position <= it.last
+                || it.was_dropped_within(max_absence_ms, now_ms)
         });
         self.session.denial = Some(Denial {
             since_ms: continued.map_or(now_ms, |it| it.since_ms),
@@ -88,7 +90,8 @@ impl Store {
         // If the denial goes on, its messages must not fill the share for another whole period.
         let elapsed_ms = max_absence_ms.saturating_sub(DROP_PAUSE_MS);
         denial.since_ms = self.now_ms.saturating_sub(elapsed_ms);
-        loaded.session.denial = Some(denial).filter(|it| it.was_dropped_within(max_absence_ms, self.now_ms));
+        loaded.session.denial =
+            Some(denial).filter(|it| it.was_dropped_within(max_absence_ms, self.now_ms));
         self.changes.save(loaded);
         self.drop_stalled(log, key);
         self.refresh(key);

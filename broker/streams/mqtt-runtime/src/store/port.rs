@@ -181,7 +181,9 @@ impl<'a> Port<'a> {
                         disconnected: Timestamp(disconnected_ms.saturating_mul(1_000_000) as i64),
                     })
                 }
-                EvictionCause::Denied => Advisory::MqttWithheldDropped(MqttWithheldDropped { client_id }),
+                EvictionCause::Denied => {
+                    Advisory::MqttWithheldDropped(MqttWithheldDropped { client_id })
+                }
             };
             advisory::message(self.env, &event)
         });

@@ -103,7 +103,11 @@ fn devices_cannot_subscribe_to_jetstream() {
 fn only_the_first_grant_of_a_filter_excludes_what_is_denied() {
     let mut device = resumed(&["partly/#"]);
     device.subscribe(1, &["partly/#", "partly/+"]);
-    let expected = ["Subscribe partly.>", "Subscribe partly.*", "Exclude partly.*"];
+    let expected = [
+        "Subscribe partly.>",
+        "Subscribe partly.*",
+        "Exclude partly.*",
+    ];
     assert_eq!(device.requests(), expected);
 
     let mut device = Device::new(V311);
@@ -129,6 +133,9 @@ fn the_connack_after_an_eviction_says_so_in_version_5() {
         device.attach(&[]);
         let connack = device.written();
         assert_eq!(connack[2..4], [0, 0]);
-        assert_eq!(text(&connack).contains("absent for too long"), version == V5);
+        assert_eq!(
+            text(&connack).contains("absent for too long"),
+            version == V5
+        );
     }
 }

@@ -8,7 +8,9 @@ use crate::store::record::{Entry, Key, NO_KEY, Position, Session, Stored, Subscr
 
 /// Appends the withheld messages and those after the cursor to the listed ones.
 pub(super) fn list_backlog(log: &dyn Log, session: &mut Session) -> Result<(), &'static str> {
-    let subjects = session.own_subscriptions().flat_map(|(filter, _)| filter.subjects());
+    let subjects = session
+        .own_subscriptions()
+        .flat_map(|(filter, _)| filter.subjects());
     let filters: Vec<_> = subjects.map(|it| prefixed(MESSAGES, it)).collect();
     if filters.is_empty() {
         return Ok(());
@@ -41,7 +43,8 @@ fn entry_for(
         session.sent_ahead.contains(&position)
             || flights.any(|it| it.entry.position == position && it.entry.group == NO_KEY)
     };
-    let is_due = position >= session.progress.cursor || withheld.is_some_and(|at| position >= *at && !is_sent());
+    let is_due = position >= session.progress.cursor
+        || withheld.is_some_and(|at| position >= *at && !is_sent());
     if !is_due || session.is_peer && stored.publisher == NO_KEY {
         return Ok(None);
     }

@@ -97,7 +97,10 @@ fn a_full_share_drops_the_messages_of_a_long_denial() {
         let payload = "x".repeat(50_000);
         let fill = |world: &mut World, reader| {
             for _ in 0..21 {
-                assert_eq!(world.publish(writer, message("secret", &payload)), Outcome::Done);
+                assert_eq!(
+                    world.publish(writer, message("secret", &payload)),
+                    Outcome::Done
+                );
                 assert!(drain_permitted(world, reader).is_empty());
             }
         };
@@ -147,7 +150,11 @@ fn a_denial_that_has_ended_does_not_shorten_the_next() {
 }
 
 /// Connects a reader with QoS 2, and sends it these payloads on `secret`.
-fn exactly_once(world: &mut World, connect: Connect<'_>, payloads: &[&str]) -> (Device, Vec<Delivery>) {
+fn exactly_once(
+    world: &mut World,
+    connect: Connect<'_>,
+    payloads: &[&str],
+) -> (Device, Vec<Delivery>) {
     let (reader, _) = world.connect(0, connect);
     let writer = world.device("writer");
     world.subscribe(reader, ">", ExactlyOnce);

@@ -106,7 +106,9 @@ impl Reader {
                 }
                 Event::Answer(_) => self.asked.pop_front().unwrap(),
                 Event::Release(packet_id) => packet_id,
-                other @ (Event::Written(..) | Event::Unclaimed(_) | Event::Evicted) => panic!("{other:?}"),
+                other @ (Event::Written(..) | Event::Unclaimed(_) | Event::Evicted) => {
+                    panic!("{other:?}")
+                }
             };
             self.unreleased.remove(&released);
             world.send(self.device, Request::Settle(released));

@@ -106,12 +106,24 @@ fn single_subscribes_do_not_each_rewrite_their_session() {
     assert!(world.log.written_bytes < rewritten as u64 / 6);
 
     // The last one is only in a note.
-    assert!(Session::decode(&record.payload).unwrap().subscriptions.len() < count);
+    assert!(
+        Session::decode(&record.payload)
+            .unwrap()
+            .subscriptions
+            .len()
+            < count
+    );
     world.fail_over();
     world.publish(writer, message("d.999", "x"));
     assert_eq!(world.drain(reader), ["x"]);
     world.wait(1);
     world.check_recovery();
     let record = world.log.last(&subject).unwrap();
-    assert_eq!(Session::decode(&record.payload).unwrap().subscriptions.len(), count);
+    assert_eq!(
+        Session::decode(&record.payload)
+            .unwrap()
+            .subscriptions
+            .len(),
+        count
+    );
 }
