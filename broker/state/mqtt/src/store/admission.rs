@@ -10,6 +10,8 @@ use crate::session::Space;
 
 /// How much overwrites may add to the retained messages of an exhausted store, in total.
 pub(super) const OVERWRITE_GROWTH_BYTES: usize = 1 << 20;
+/// The longest subject of a message. With its prefix it has to fit a record, whose subject has at most 65,535 bytes.
+const MAX_SUBJECT_BYTES: usize = 65_000;
 /// The largest record of a session, with its subscriptions.
 const MAX_RECORD_BYTES: usize = 12 << 20;
 /// A connected session with more waiting, or with more than an eighth of the share, has a backlog.
@@ -55,8 +57,10 @@ impl Store {
         MAX_RECORD_BYTES.min(self.max_op_bytes() / 2)
     }
 
-    pub(super) fn fits(&self, size: usize, copies: usize) -> bool {
-        size <= MAX_MESSAGE_BYTES && size * copies <= self.max_op_bytes()
+    pub(super) fn fits(&self, subject: &[u8], size: usize, copies: usize) -> bool {
+        subject.len() <= MAX_SUBJECT_BYTES
+            && size <= MAX_MESSAGE_BYTES
+            && size * copies <= self.max_op_bytes()
     }
 
     pub(super) fn memory_bytes(&self) -> usize {

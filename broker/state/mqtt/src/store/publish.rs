@@ -198,7 +198,7 @@ impl Store {
                 return Err(Refused);
             }
         }
-        if !self.fits(size, copies) || is_refusable && lacks_space {
+        if !self.fits(message.subject, size, copies) || is_refusable && lacks_space {
             self.stats.refused_publishes += 1;
             return Err(Refused);
         }

@@ -87,7 +87,8 @@ impl Store {
         log: &dyn Log,
         message: &Message<&[u8]>,
     ) -> Result<(), Refused> {
-        if !subject::is_valid_publish(message.subject) || !self.fits(message.size(), 1) {
+        let fits = self.fits(message.subject, message.size(), 1);
+        if !fits || !subject::is_valid_publish(message.subject) {
             return Ok(());
         }
         // What lies beyond the share is left to the store's own devices.

@@ -161,3 +161,16 @@ fn the_notes_stay_short_and_complete() {
     }
     world.check_recovery();
 }
+
+#[test]
+fn a_subject_that_fits_no_record_is_refused() {
+    let mut world = World::new(Limits::default());
+    world.absent("all", &[">"]);
+    let writer = world.device("writer");
+    for (bytes, outcome) in [(65_000, Outcome::Done), (65_535, Outcome::QuotaExceeded)] {
+        let subject = "a".repeat(bytes);
+        assert_eq!(world.publish(writer, retained(&subject, "x")), outcome);
+    }
+    assert_eq!(world.stored_messages(), 1);
+    assert_eq!(world.retained_messages(), 1);
+}

@@ -36,6 +36,7 @@ impl MemoryLog {
                     ttl_seconds,
                 } => {
                     assert!(subject::is_valid_publish(&subject));
+                    assert!(subject.len() <= usize::from(u16::MAX));
                     if replaces {
                         self.clear(&subject, u64::MAX);
                     }
