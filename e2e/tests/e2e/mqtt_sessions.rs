@@ -136,3 +136,22 @@ async fn a_deletion_needs_its_feature_level() {
     assert_refused(&response, "feature level 6");
     assert!(site.resume("valve").await.1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_stream_api_removes_messages_but_no_session() {
+    const PURGE: &str = "STREAM.PURGE.$MQTT_state";
+    let site = Site::start("").await;
+    site.queue_for(&["valve"]).await;
+    for body in [json!({}), json!({"filter": "$MQTT.*.>"})] {
+        assert_refused(&site.call(PURGE, body).await, "mqtt-session delete");
+    }
+    let body = json!({"last_by_subj": "$MQTT.f"});
+    let found = site.call("STREAM.MSG.GET.$MQTT_state", body).await;
+    let body = json!({"seq": found["message"]["seq"]});
+    let response = site.call("STREAM.MSG.DELETE.$MQTT_state", body).await;
+    assert_refused(&response, "mqtt-session delete");
+
+    let response = site.call(PURGE, json!({"filter": "$MQTT.m.>"})).await;
+    assert_eq!(response["purged"], 1);
+    assert!(site.resume("valve").await.1);
+}

@@ -338,7 +338,7 @@ reasons! {
         KeysBlocked: "Keys of an ordered consumer have reached `maxDeliver`."
             => "Release them." in "on-call/troubleshooting.md#weirkeysblocked";
         MaxBytesRequired: "The Account requires a size limit, which the stream of MQTT sessions lacks."
-            => "Remove `maxBytesRequired`, or limit that stream." in "develop/mqtt.md#the-accounts-stream";
+            => "Remove `maxBytesRequired`, or create that stream with a limit." in "develop/mqtt.md#the-accounts-stream";
         MoveBlocked: "Too few brokers are eligible for the stream's replicas."
             => "Add brokers, or change its placement.";
         NoFileStorage: "MQTT sessions need file storage, which the Account lacks."

@@ -46,6 +46,8 @@ const PEER: &str = "$MQTT.store._.peer.";
 pub const ANNOUNCE: &str = "$MQTT.store._.announce";
 /// Events from a store to one broker.
 pub const EDGE: &str = "$MQTT.edge.";
+/// The name of the stream that holds an account's sessions.
+pub const STREAM: &str = "$MQTT_state";
 /// The records in a store's stream.
 pub const STATE: &str = "$MQTT.state";
 /// What the name of a store's queue group begins with.

@@ -1,7 +1,7 @@
 //! What one account's session store holds at most, and what it reports.
 
-/// The name of the stream that holds an account's sessions.
-pub const STREAM: &str = "$MQTT_state";
+pub use wire::mqtt::STREAM;
+
 /// Its replicas, unless they are configured or the cluster has fewer servers.
 pub const DEFAULT_REPLICAS: usize = 3;
 

@@ -5,6 +5,7 @@ use crate::error::ApiError;
 
 mod create;
 mod restore;
+mod session_store;
 mod sources;
 #[cfg(test)]
 mod tests;

@@ -15,7 +15,7 @@ use replicas::replica::repair::repair_if_corrupt;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use super::{Handled, Job, Outcome};
+use super::{Handled, Job, Outcome, mqtt_sessions};
 
 pub(crate) async fn get(local: &Arc<LocalStream>, job: &Job) -> Handled {
     let request: MsgGetRequest = stated(job)?;
@@ -140,6 +140,11 @@ impl Get {
 
 pub(crate) async fn delete(replica: &Replica, job: &Job) -> Handled {
     let request: MsgDeleteRequest = stated(job)?;
+    if mqtt_runtime::is_session_store(&replica.config()) {
+        let subject =
+            replica.query(|machine| machine.store().subject_of(request.seq).map(<[u8]>::to_vec));
+        mqtt_sessions::check_removal(replica, &subject.unwrap_or_default())?;
+    }
     let action = Action::DeleteMsg {
         seq: request.seq,
         no_erase: request.no_erase,

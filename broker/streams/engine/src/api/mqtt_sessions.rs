@@ -8,9 +8,11 @@ use jetstream::api::{ApiRequest, Verb};
 use jetstream::timestamp::Timestamp;
 use jetstream::{ApiError, keys};
 use mqtt::limits::STREAM;
+use mqtt::store::log::{IMPORTED, MESSAGES, RETAINED};
 use mqtt::store::{Listing, SessionSummary};
 use replicas::leader::LocalStream;
 use replicas::level::Feature;
+use replicas::replica::Replica;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -86,6 +88,20 @@ pub(crate) fn delete(
         }
         Outcome::respond(Verb::StreamSessionDelete, &json!({"deleted": deleted}))
     })))
+}
+
+/// Fails if a subject or a purge's filter selects anything but messages in the stream of a session store. Without its record,
+/// a session would be lost, while the store would keep storing messages for it.
+pub(super) fn check_removal(replica: &Replica, filter: &[u8]) -> Result<(), ApiError> {
+    let prefixes = [MESSAGES, RETAINED, IMPORTED];
+    let is_message = prefixes.iter().any(|it| filter.starts_with(it.as_bytes()));
+    if is_message || !mqtt_runtime::is_session_store(&replica.config()) {
+        return Ok(());
+    }
+    Err(ApiError::stream_general_error(format!(
+        "only the messages ({MESSAGES}>) and retained messages ({RETAINED}>) of {STREAM} can be removed; \
+         delete a session with weir mqtt-session delete, or delete the stream to discard all"
+    )))
 }
 
 /// The group of the session store that the request names, if this server runs that store.

@@ -30,7 +30,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::scratch::Scratch;
-use super::{Handled, Job, Outcome, offline, policies};
+use super::{Handled, Job, Outcome, mqtt_sessions, offline, policies};
 
 /// The messages that one command of a long purge removes. The stream takes no writes meanwhile.
 const PURGE_STEP_MESSAGES: u64 = 100_000;
@@ -347,6 +347,7 @@ impl Infos {
 
 pub(crate) async fn purge(meta: &MetaGroup, replica: &Replica, job: &Job) -> Handled {
     let mut purge = job.read_if_any::<PurgeRequest>()?.command()?;
+    mqtt_sessions::check_removal(replica, &purge.filter)?;
     let (account, stream) = replica.key();
     if !is_purge_of_one_entry(&stream, &purge) {
         policies::check_allowed(meta, &account, &stream, None, keys::DENY_PURGE)?;

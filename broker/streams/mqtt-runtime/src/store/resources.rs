@@ -34,9 +34,16 @@ pub(super) fn available(env: &Env, replica: &Replica, limits: &Limits) -> Resour
         let offered_bytes = env.offer().max_file_bytes;
         default_share(&quotas, offered_bytes.min(volume_bytes.unwrap_or(u64::MAX)))
     };
+    let share_bytes = limits.max_backlog_bytes.unwrap_or_else(by_default);
+    let max_bytes = replica.read(|machine| machine.config().max_bytes);
+    // The stream would drop its oldest records, whatever they hold, so the store stays well below its limit.
+    let stream_bytes = match max_bytes {
+        1.. => max_bytes.unsigned_abs(),
+        _ => u64::MAX,
+    };
     Resources {
         memory_bytes: replica.session_store_limit() as usize,
-        share_bytes: limits.max_backlog_bytes.unwrap_or_else(by_default),
+        share_bytes: share_bytes.min(stream_bytes / 2),
         used_bytes: replica.read(|machine| machine.store().bytes()),
         command_bytes: MAX_COMMIT_BYTES,
         is_overdrawn: is_beyond_overdraft(&quotas)

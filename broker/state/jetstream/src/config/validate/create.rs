@@ -19,6 +19,7 @@ pub fn validate_create(config: &StreamConfig, context: &Context) -> Result<Strea
     if config.num_replicas > 1 && !context.clustered {
         return Err(ApiError::STREAM_REPLICAS_NOT_SUPPORTED);
     }
+    session_store::check(None, &config)?;
     check_overlap(&config, context)?;
     Ok(config)
 }

@@ -400,3 +400,30 @@ fn limits_for_consumers_may_not_be_below_what_consumers_use() {
     assert_eq!(check(10, 0), refusal("many"));
     assert_eq!(check(10, 2), refusal("many, brief"));
 }
+
+#[test]
+fn a_session_store_takes_no_setting_that_would_lose_sessions() {
+    let context = Context::default();
+    let store = |fields: &str| StreamConfig {
+        name: wire::mqtt::STREAM.into(),
+        subjects: vec![wire::mqtt::STATE.into()],
+        ..parsed(fields)
+    };
+    let old = validate_create(&store(r#""max_bytes":1000"#), &context).unwrap();
+    for fields in [
+        r#""max_age":1000000000"#,
+        r#""max_msgs":5"#,
+        r#""max_msgs_per_subject":1"#,
+        r#""retention":"interest""#,
+    ] {
+        let created = validate_create(&store(fields), &context);
+        let updated = validate_update(&old, &store(fields), &context);
+        for error in [created.unwrap_err(), updated.unwrap_err()] {
+            assert!(error.description.contains("MQTT sessions"), "{fields}");
+        }
+    }
+    for (max_bytes, is_allowed) in [(999, false), (1000, true), (1001, true), (-1, true)] {
+        let new = store(&format!(r#""max_bytes":{max_bytes}"#));
+        assert_eq!(validate_update(&old, &new, &context).is_ok(), is_allowed);
+    }
+}

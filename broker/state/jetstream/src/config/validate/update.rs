@@ -36,6 +36,7 @@ pub fn validate_update(
         return Err(ApiError::STREAM_REPLICAS_NOT_SUPPORTED);
     }
     check_fixed(old, &config)?;
+    session_store::check(Some(old), &config)?;
     if config.sealed {
         seal(&mut config);
     }
