@@ -4,7 +4,7 @@ use bytes::Bytes;
 use wire::mqtt::{Marks, SOURCE};
 
 use super::exchange::decode_retained;
-use super::log::{Log, RETAINED, prefixed};
+use super::log::{Log, MESSAGES, RETAINED, prefixed};
 use super::publish::{Publication, Refused};
 use super::record::{NO_KEY, Stored, encode};
 use super::writer::ttl_seconds;
@@ -39,8 +39,9 @@ impl Store {
         self.round.retained.push(update);
         // Other domains have other users.
         let headers = wire::headers::without(message.headers, |name| name == SOURCE.as_bytes());
+        let subject = forwarded_subject(message.subject);
         let forwarded = Message {
-            subject: &forwarded_subject(message.subject)[..],
+            subject: &subject[..],
             headers: &headers,
             qos: QoS::AtLeastOnce,
             retain: false,
@@ -50,8 +51,13 @@ impl Store {
             is_admitted: message.qos > QoS::AtMostOnce,
             ..Publication::new(&forwarded, publication.publisher)
         };
+        let has_absent_peer = self.index.claims.backlogs(&subject) > 0;
+        let next_seq = self.writer.next_seq();
         // Only a message with QoS 0 can be refused here.
-        self.publish(log, forwarded).ok();
+        if self.publish(log, forwarded).is_ok() && has_absent_peer {
+            // A peer needs only the last change. Keeping all would let any absent leafnode fill the store.
+            self.writer.clear(prefixed(MESSAGES, &subject), next_seq);
+        }
     }
 
     fn set_retained(

@@ -26,8 +26,24 @@ fn a_peer_gets_what_devices_publish_and_retain_but_nothing_from_elsewhere() {
         confirm: None,
     });
     let remote = peer(&mut world);
-    assert_eq!(world.drain(remote), ["reading", "open", ""]);
+    assert_eq!(world.drain(remote), ["reading", ""]);
     assert_eq!((world.retained_messages(), world.stored_messages()), (0, 0));
+}
+
+#[test]
+fn an_absent_peer_holds_only_the_last_retained_message_of_each_topic() {
+    let mut world = World::new(Limits::default());
+    let remote = peer(&mut world);
+    world.subscribe(remote, "$MQTT.store._.retained.>", AtLeastOnce);
+    world.disconnect(remote, false);
+    let device = world.device("device");
+    world.publish(device, retained("gate", "locked"));
+    for state in ["open", "ajar", "closed"] {
+        world.publish(device, retained("door", state));
+    }
+    assert_eq!(world.stored_messages(), 2);
+    let remote = peer(&mut world);
+    assert_eq!(world.drain(remote), ["locked", "closed"]);
 }
 
 #[test]
