@@ -114,6 +114,10 @@ impl Bus for HubBus {
         self.account(account).has_leafnode_interest(subject)
     }
 
+    fn is_mapped(&self, account: &str, subject: &[u8]) -> bool {
+        self.account(account).mapped(subject).is_some()
+    }
+
     fn is_configured_for_leafnodes(&self) -> bool {
         self.hub.leaves.is_configured()
     }

@@ -160,17 +160,19 @@ impl Bridges {
         ended
     }
 
-    /// Takes a message that was sent to one of a bridge's edges.
+    /// Takes a message that was sent to one of a bridge's edges. Only routing applies subject mappings, so a delivery whose
+    /// subject `is_mapped` is dropped, and the store must take the routed copy instead.
     pub fn receive(
         &mut self,
         tag: StoreTag,
         edge: u64,
         headers: &[u8],
         payload: &[u8],
+        is_mapped: &dyn Fn(&[u8]) -> bool,
         now_ms: u64,
     ) {
         if let Some(bridge) = self.sources.get_mut(&tag).and_then(|it| it.bridge.as_mut()) {
-            bridge.receive(edge, headers, payload, &self.interest, now_ms);
+            bridge.receive(edge, headers, payload, &self.interest, is_mapped, now_ms);
             self.active.insert(tag);
         }
     }

@@ -130,6 +130,10 @@ impl Shared {
         self.started.elapsed().as_millis() as u64
     }
 
+    fn is_mapped(&self, subject: &[u8]) -> bool {
+        self.env.bus.is_mapped(&self.account, subject)
+    }
+
     fn send_frames(&self) {
         let mut frames_sent = self.frames_sent.lock();
         let frames = self.bridges.lock().take_frames(self.now_ms());

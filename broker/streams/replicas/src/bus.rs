@@ -197,6 +197,10 @@ pub trait Bus: Send + Sync {
     fn has_leafnode_interest(&self, _account: &str, _subject: &[u8]) -> bool {
         false
     }
+    /// Whether one of the account's subject mappings applies to `subject`.
+    fn is_mapped(&self, _account: &str, _subject: &[u8]) -> bool {
+        false
+    }
     /// Whether this server accepts leafnodes or has remotes, even if no link is up.
     fn is_configured_for_leafnodes(&self) -> bool {
         false

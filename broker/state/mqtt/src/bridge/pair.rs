@@ -208,11 +208,12 @@ impl Bridge {
         headers: &[u8],
         payload: &[u8],
         interest: &BTreeSet<Filter>,
+        is_mapped: &dyn Fn(&[u8]) -> bool,
         now_ms: u64,
     ) {
         if edge == self.remote.edge {
             for event in self.remote.receive(headers, payload, now_ms) {
-                self.handle_remote(event, now_ms);
+                self.handle_remote(event, is_mapped, now_ms);
             }
         } else if edge == self.local.edge {
             for event in self.local.receive(headers, payload, now_ms) {
@@ -251,7 +252,7 @@ impl Bridge {
         self.local.take_frames(now_ms, out);
     }
 
-    fn handle_remote(&mut self, event: Event, now_ms: u64) {
+    fn handle_remote(&mut self, event: Event, is_mapped: &dyn Fn(&[u8]) -> bool, now_ms: u64) {
         match event {
             Event::Attached { subscriptions, .. } => {
                 // A new session numbers its deliveries from the start, so the packet identifiers of an earlier one must go.
@@ -267,9 +268,11 @@ impl Bridge {
             }
             Event::Deliver(delivery) => {
                 self.busy_ms = now_ms;
-                let message = &delivery.message;
-                if message.subject.starts_with(RETAINED.as_bytes())
-                    || (self.handover).accepts_delivery(&message.subject, &message.payload, now_ms)
+                let subject = &delivery.message.subject[..];
+                let payload = &delivery.message.payload[..];
+                if subject.starts_with(RETAINED.as_bytes())
+                    || !is_mapped(subject)
+                        && self.handover.accepts_delivery(subject, payload, now_ms)
                 {
                     self.forwarding.push(delivery);
                 } else {

@@ -8,6 +8,8 @@ use crate::test_site::{MemoryLog, Site, message, retained};
 
 const SOURCE: u64 = 1;
 const RECEIVER: u64 = 2;
+/// A subject that the receiver's account maps to another.
+const MAPPED: &str = "readings.mapped";
 
 /// Two stores, of which one fetches from the other.
 struct Linked {
@@ -84,8 +86,9 @@ impl Linked {
         frames.retain(|_| self.crosses());
         let round = self.receiver.step();
         self.bridges.follow(&round.interest);
+        let is_mapped = |subject: &[u8]| subject == MAPPED.as_bytes();
         for frame in frames.iter().chain(&round.frames) {
-            (self.bridges).receive(tag, frame.edge, b"", &frame.encode(), now_ms);
+            (self.bridges).receive(tag, frame.edge, b"", &frame.encode(), &is_mapped, now_ms);
         }
     }
 
@@ -150,6 +153,17 @@ fn acknowledged_messages_cross_through_losses_outages_and_failovers() {
         let state = linked.receiver_fetch("dashboard", Some("door"));
         assert_eq!(state, ["119"], "seed {seed}");
     }
+}
+
+#[test]
+fn a_mapped_subject_is_left_to_routing() {
+    let mut linked = Linked::new(0).with_backend();
+    let door = linked.source.connect("door", None);
+    let device = linked.source.device(door);
+    device.publish(message(MAPPED, "routed", QoS::ExactlyOnce));
+    device.publish(message("readings.1", "bridged", QoS::ExactlyOnce));
+    linked.run(60);
+    assert_eq!(linked.receiver_fetch("backend", None), ["bridged"]);
 }
 
 #[test]

@@ -46,6 +46,7 @@ impl Handler for EdgeFrames {
                 self.edge,
                 message.headers,
                 message.payload,
+                &|subject: &[u8]| shared.is_mapped(subject),
                 now_ms,
             );
             drop(bridges);
@@ -63,6 +64,7 @@ impl Handler for Copies {
     fn deliver(&self, message: &Incoming<'_>) {
         if let Some(tag) = StoreTag::of_copy(message.subject, message.headers)
             && let Some(shared) = self.shared.upgrade()
+            && !shared.is_mapped(message.subject)
             && !(shared.bridges.lock()).accepts_copy(tag, message.subject, message.payload)
         {
             return;
