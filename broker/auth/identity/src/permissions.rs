@@ -144,6 +144,12 @@ impl Permissions {
         if rules.is_confined {
             rules = rules.with_private_inboxes();
         }
+        for list in [&mut rules.publish, &mut rules.subscribe] {
+            if let Some(allow) = &mut list.allow {
+                add_identified_acks(allow);
+            }
+            add_identified_acks(&mut list.deny);
+        }
         Ok(Permissions::compile(rules))
     }
 
@@ -226,15 +232,8 @@ impl Permissions {
             return true;
         };
         let allow = compiled.publish_allow.as_ref();
-        (allow.is_none_or(|allow| allow.has_interest(subject))
-            || self.can_publish_short_ack(subject))
+        allow.is_none_or(|allow| allow.has_interest(subject))
             && !compiled.publish_deny.has_interest(subject)
-    }
-
-    /// An entry with the nine tokens of a short ack subject also allows the same ack with its consumer's ID.
-    #[cold]
-    fn can_publish_short_ack(&self, subject: &[u8]) -> bool {
-        wire::reserved::short_ack(subject).is_some_and(|short| self.can_publish(&short))
     }
 
     /// Whether a deny entry for publishing matches this subject, whatever is allowed.
@@ -432,6 +431,20 @@ fn denies(entries: &[Entry], subject: &[u8], queue: Option<&[u8]>) -> bool {
         .iter()
         .filter(|entry| entry.applies_to(subject))
         .any(|entry| entry.queue.is_none() || queue.is_some_and(|queue| entry.names(queue)))
+}
+
+/// An entry that counts the tokens of an ack subject applies to the same ack with its consumer's ID. The added entries are
+/// part of the rules, so that links and their peers apply them too.
+fn add_identified_acks(list: &mut Vec<String>) {
+    let identified = |entry: &String| wire::reserved::identified_acks(entry.as_bytes());
+    let filters = Vec::from_iter(list.iter().filter_map(identified));
+    if filters.is_empty() {
+        return;
+    }
+    let listed = subjects(list);
+    for filter in filters.iter().filter(|filter| !listed.has_interest(filter)) {
+        list.push(String::from_utf8_lossy(filter).into_owned());
+    }
 }
 
 fn reach_inboxes(entries: &[Entry]) -> bool {

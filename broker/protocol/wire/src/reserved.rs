@@ -8,6 +8,11 @@ pub const MEASUREMENT: &[u8] = b".T.M";
 const JETSTREAM: &[u8] = b"$JS.";
 /// The reply subject of every message that a JetStream consumer delivers.
 pub const ACK: &[u8] = b"$JS.ACK.";
+/// All ack subjects without an ID: those that begin with the stream, and those with a domain and an account hash before it.
+const SHORT_ACKS: &[u8] = b"$JS.ACK.*.*.*.*.*.*.*";
+const SCOPED_ACKS: &[u8] = b"$JS.ACK.*.*.*.*.*.*.*.*.*";
+/// The numbers that follow the consumer's name in an ack subject.
+const ACK_NUMBERS: usize = 5;
 /// The reply subject of a consumer's flow control request.
 const FLOW_CONTROL: &[u8] = b"$JS.FC.";
 /// API requests that a follower relays to its leader, after permissions were checked on the public subject.
@@ -82,15 +87,30 @@ pub fn is_consumer_reply(reply: &[u8]) -> bool {
     reply.starts_with(ACK) || reply.starts_with(FLOW_CONTROL)
 }
 
-/// The short form of an ack subject that repeats its names and ends with an ID, as a broker with leafnodes writes it:
-/// `$JS.ACK.<stream>.<consumer>.<stream>.<consumer>.<five numbers>.<id>`. `None` for any other subject.
-pub fn short_ack(subject: &[u8]) -> Option<Vec<u8>> {
-    let rest = subject.strip_prefix(ACK)?;
-    let mut dots = memchr::memchr_iter(b'.', rest);
-    let (names, repeated) = rest.split_at(dots.nth(1)? + 1);
-    let before_id = dots.nth(6)?;
-    let is_identified = dots.next().is_none() && repeated.starts_with(names);
-    is_identified.then(|| [ACK, &rest[names.len()..before_id]].concat())
+/// The filter for the same acks once they end with their consumer's ID, as a broker with a domain or leafnodes writes them.
+/// `None` if `filter` matches no ack, or matches it with an ID too.
+///
+/// With an ID, a short subject becomes `$JS.ACK.<stream>.<consumer>.<stream>.<consumer>.<five numbers>.<id>`.
+pub fn identified_acks(filter: &[u8]) -> Option<Vec<u8>> {
+    let may_match = filter.starts_with(JETSTREAM) || filter.starts_with(b"*.");
+    if !may_match || !subject::is_valid_subscribe(filter) {
+        return None;
+    }
+    let acks = subject::intersection(filter, SHORT_ACKS)
+        .or_else(|| subject::intersection(filter, SCOPED_ACKS))?;
+    let tokens = Vec::from_iter(subject::tokens(acks.strip_prefix(ACK)?));
+    let (names, numbers) = tokens.split_at(tokens.len() - ACK_NUMBERS);
+    let is_number = |token: &&[u8]| *token == b"*" || token.iter().all(u8::is_ascii_digit);
+    if !numbers.iter().all(is_number) {
+        return None;
+    }
+    let repeated = match names.len() {
+        2 => names,
+        _ => &[],
+    };
+    let middle = [repeated, names, numbers].concat().join(&b'.');
+    let identified = [ACK, middle.as_slice(), b".*".as_slice()].concat();
+    (!subject::is_subset(&identified, filter)).then_some(identified)
 }
 
 /// Whether interest in this subject serves the links themselves, and so is exempt from permissions.
@@ -147,18 +167,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_identified_ack_has_a_short_form() {
-        let short = short_ack(b"$JS.ACK.S.C.S.C.1.2.3.4.5.id").unwrap();
-        assert_eq!(short, b"$JS.ACK.S.C.1.2.3.4.5");
-        for other in [
-            "$JS.ACK.S.C.1.2.3.4.5",
-            "$JS.ACK.S.C.S.C.1.2.3.4.5",
-            "$JS.ACK.S.C.S.C.1.2.3.4.5.id.more",
-            "$JS.ACK.S.C.S.CC.1.2.3.4.5.id",
-            "$JS.ACK.hub.hash.S.C.1.2.3.4.5.id",
-            "$JS.FC.S.C.S.C.1.2.3.4.5.id",
+    fn a_filter_that_counts_the_tokens_of_acks_has_an_identified_form() {
+        for (filter, identified) in [
+            ("$JS.ACK.S.C.*.*.*.*.*", "$JS.ACK.S.C.S.C.*.*.*.*.*.*"),
+            ("$JS.ACK.S.C.1.>", "$JS.ACK.S.C.S.C.1.*.*.*.*.*"),
+            ("*.*.S.*.*.*.*.*.*", "$JS.ACK.S.*.S.*.*.*.*.*.*.*"),
+            ("$JS.ACK.d.*.S.C.*.*.*.*.*", "$JS.ACK.d.*.S.C.*.*.*.*.*.*"),
         ] {
-            assert_eq!(short_ack(other.as_bytes()), None, "{other}");
+            let found = identified_acks(filter.as_bytes());
+            assert_eq!(found.as_deref(), Some(identified.as_bytes()), "{filter}");
+        }
+        for other in [
+            ">",
+            "$JS.ACK.S.C.>",
+            "$JS.ACK.*.*.S.C.>",
+            "$JS.ACK.*.*.S.C.*.*.*.*.>",
+            "$JS.ACK.S.C.S.C.*.*.*.*.*.*",
+            "$JS.ACK.S.C.1.>.malformed",
+            "$JS.FC.S.C.*.*.*.*.*",
+        ] {
+            assert_eq!(identified_acks(other.as_bytes()), None, "{other}");
         }
     }
 

@@ -180,5 +180,8 @@ fn permission_for_short_acks_covers_identified_acks_of_that_consumer() {
         assert!(!allowed.can_publish(b"$JS.ACK.S.D.S.D.1.2.3.4.5.id"));
         assert!(!allowed.can_publish(b"$JS.ACK.S.D.S.C.1.2.3.4.5.id"));
         assert!(!publish(Some(&entries), &entries).can_publish(own));
+        assert!(!publish(None, &entries).can_publish(own), "{entry}");
+        let again = Permissions::new(allowed.rules().unwrap().clone());
+        assert_eq!(again.rules(), allowed.rules());
     }
 }

@@ -86,11 +86,11 @@ impl<'a> Consumer<'a> {
 
     /// Only an entry for acks counts. Otherwise denying the API would stop no delivery.
     fn has_ack_grant(&self, permissions: &Permissions) -> bool {
-        let short = reserved::short_ack(self.ack_subject);
-        let forms = [Some(self.ack_subject), short.as_deref()];
+        let matches = |filter: &[u8]| subject::matches(filter, self.ack_subject);
         let is_grant = |entry: &[u8]| {
-            let mut forms = forms.iter().flatten();
-            entry.starts_with(reserved::ACK) && forms.any(|form| subject::matches(entry, form))
+            entry.starts_with(reserved::ACK)
+                && (matches(entry)
+                    || reserved::identified_acks(entry).is_some_and(|filter| matches(&filter)))
         };
         allowed(permissions).any(is_grant) && permissions.can_publish(self.ack_subject)
     }

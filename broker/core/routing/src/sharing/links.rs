@@ -135,21 +135,24 @@ impl Router {
                 );
                 continue;
             };
-            // Usually the first, since imports keep their order.
-            if let Some(known) = old
-                .iter()
-                .position(|it| it.import == *import && it.terms == terms)
-            {
-                new.extend(old.remove(known));
-            } else if let Some(binding) = self.bind(&account, import, &terms) {
-                if let Binding::Stream(stream) = &binding {
-                    update.new_streams.push(stream.clone());
+            let identified = identified_acks(import, pair, definitions);
+            for import in std::iter::once(import).chain(&identified) {
+                // Usually the first, since imports keep their order.
+                if let Some(known) = old
+                    .iter()
+                    .position(|it| it.import == *import && it.terms == terms)
+                {
+                    new.extend(old.remove(known));
+                } else if let Some(binding) = self.bind(&account, import, &terms) {
+                    if let Binding::Stream(stream) = &binding {
+                        update.new_streams.push(stream.clone());
+                    }
+                    new.push(ActiveImport {
+                        import: import.clone(),
+                        terms: terms.clone(),
+                        binding,
+                    });
                 }
-                new.push(ActiveImport {
-                    import: import.clone(),
-                    terms,
-                    binding,
-                });
             }
         }
         update
@@ -215,6 +218,30 @@ impl Router {
         batch::run(|| importer.insert(&sub));
         Some(Binding::Service(sub))
     }
+}
+
+/// An import that counts the tokens of ack subjects also carries the same acks with their consumer's ID. Returns the import
+/// for those, unless another one covers them.
+fn identified_acks(import: &Import, pair: &Pair, definitions: &Definitions) -> Option<Import> {
+    let is_renamed = |import: &Import| {
+        let local = import.local.as_ref();
+        local.is_some_and(|local| *local != import.subject)
+    };
+    let filter = wire::reserved::identified_acks(import.subject.as_bytes())?;
+    let covers = |other: &Import| {
+        other.kind == import.kind
+            && !is_renamed(other)
+            && subject::is_subset(&filter, other.subject.as_bytes())
+            && (definitions.authorize(&pair.importer, other, now_s())).is_some()
+    };
+    if is_renamed(import) || definitions.imports(pair).any(covers) {
+        return None;
+    }
+    Some(Import {
+        subject: String::from_utf8(filter).ok()?,
+        local: None,
+        ..import.clone()
+    })
 }
 
 /// A copy of an export without its access list. The list can be as long as the number of accounts, and no binding
