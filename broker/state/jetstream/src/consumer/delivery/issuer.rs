@@ -123,7 +123,8 @@ impl Delivery {
         let is_unfinished = || is_pending() || self.state.exhausted().contains_key(&seq);
         match (is_constructed, is_older) {
             (false, false) => AckOrigin::Foreign,
-            (false, true) if is_unfinished() => AckOrigin::Own,
+            // Whether an earlier leader wrote IDs is not recorded, so only this leader's deliveries are certain.
+            (false, true) if seq > issuer.inherited_seq && is_unfinished() => AckOrigin::Own,
             _ => AckOrigin::Unknown,
         }
     }

@@ -88,7 +88,7 @@ fn a_moved_consumer_accepts_acks_for_the_deliveries_that_moved_with_it() {
 fn a_short_ack_counts_only_for_a_message_that_was_delivered_without_an_id() {
     let mut bench = consumer(explicit(), STORED_NS);
     let before_upgrade = deliver(&mut bench);
-    lead(&mut bench, "a", 7);
+    bench.delivery.identify_acks();
     deliver(&mut bench);
     assert_eq!(origin(&bench, &before_upgrade), Own);
 
@@ -103,6 +103,15 @@ fn a_short_ack_counts_only_for_a_message_that_was_delivered_without_an_id() {
     bench.delivery.reset(bench.now_ns, 1, &bench.stream);
     deliver(&mut bench);
     assert_eq!(origin(&bench, &before_upgrade), Foreign);
+}
+
+#[test]
+fn a_new_leader_does_not_take_the_short_ack_of_another_mirror_for_its_own() {
+    let mut bench = site("a", 7);
+    deliver(&mut bench);
+    lead(&mut bench, "a", 7);
+    let of_old_site = deliver(&mut consumer(explicit(), STORED_NS));
+    assert_eq!(origin(&bench, &of_old_site), Unknown);
 }
 
 #[test]
