@@ -258,3 +258,52 @@ fn terms(export: &Export) -> Export {
 fn now_s() -> i64 {
     jiff::Timestamp::now().as_second()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The subject that is added for the first of these imports.
+    fn added(subjects: &[&str]) -> Option<String> {
+        let imports = subjects.iter().map(|subject| Import {
+            kind: ShareKind::Service,
+            account: "A".to_owned(),
+            subject: (*subject).to_owned(),
+            local: None,
+            share: false,
+            allow_trace: false,
+            activation: None,
+        });
+        let importer = Sharing {
+            imports: imports.collect(),
+            ..Sharing::default()
+        };
+        let exporter = Sharing {
+            exports: vec![Export {
+                kind: ShareKind::Service,
+                subject: "$JS.ACK.>".to_owned(),
+                access: Access::Public,
+                responses: Default::default(),
+                response_threshold: Export::RESPONSE_THRESHOLD,
+                latency: None,
+                allow_trace: false,
+            }],
+            ..Sharing::default()
+        };
+        let first = importer.imports[0].clone();
+        let mut definitions = Definitions::default();
+        definitions.set("A", exporter);
+        let pairs = definitions.set("B", importer);
+        let pair = pairs.first().expect("B imports from A");
+        identified_acks(&first, pair, &definitions).map(|import| import.subject)
+    }
+
+    #[test]
+    fn an_import_of_short_acks_carries_identified_ones_once() {
+        let short = "$JS.ACK.S.C.*.*.*.*.*";
+        let identified = "$JS.ACK.S.C.S.C.*.*.*.*.*.*";
+        assert_eq!(added(&[short]).as_deref(), Some(identified));
+        assert_eq!(added(&[short, "$JS.ACK.*.*.S.C.>"]), None);
+        assert_eq!(added(&["$JS.ACK.S.C.>"]), None);
+    }
+}
