@@ -9,8 +9,11 @@ const BYTES_PER_SECOND: u64 = 2_500_000;
 const MESSAGE_BYTES: usize = 100_000;
 /// Together they exceed a compressed block, so that the flood does not compress.
 const DISTINCT_PAYLOADS: usize = 8;
-const ACCOUNTS: &str =
-    "accounts { A { users: [{user: a, password: p}] }, B { users: [{user: b, password: p}] } }";
+const ACCOUNTS: &str = "accounts {
+    A { users: [{user: a, password: p}], imports: [{stream: {account: C, subject: feed}}] }
+    B { users: [{user: b, password: p}] }
+    C { users: [{user: c, password: p}], exports: [{stream: feed}] }
+}";
 
 #[derive(Clone, Copy, Debug)]
 enum Kind {
@@ -110,6 +113,15 @@ impl Pair {
         self.paths.iter().map(SlowPath::carried_bytes).sum()
     }
 
+    async fn paused_seconds(&self, broker: usize, account: &str) -> f64 {
+        let metrics = self.brokers[broker].page("/metrics").await.unwrap();
+        let series = format!(r#"weir_account_backpressure_seconds_total{{account="{account}""#);
+        let paused = metrics.lines().filter(|line| line.starts_with(&series));
+        paused
+            .map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap())
+            .sum()
+    }
+
     async fn assert_nothing_was_closed(&self) {
         for broker in &self.brokers {
             let closed = &broker.setup.json("/varz").await["slow_consumers"];
@@ -198,13 +210,31 @@ async fn burst_crosses(kind: Kind, from: usize, count: usize) -> f64 {
         bystander
     );
     pair.assert_nothing_was_closed().await;
-    let metrics = pair.brokers[from].page("/metrics").await.unwrap();
-    let paused = metrics
-        .lines()
-        .filter(|line| line.starts_with("weir_account_backpressure_seconds_total"));
-    paused
-        .map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap())
-        .sum()
+    pair.paused_seconds(from, "A").await
+}
+
+#[tokio::test]
+#[ignore = "slow: .ci/full test-slow"]
+async fn a_flood_at_a_leafnode_does_not_pause_an_account_that_exports_to_it() {
+    const COUNT: usize = 160;
+    const UPDATES: usize = 8;
+    let pair = Pair::start(Kind::Leafnode, "max_pending: 2MB").await;
+    let (mut bulk, mut sink) = pair.channel(1, "a", "bulk").await;
+    let (_, mut listener) = pair.channel(1, "a", "feed").await;
+    let mut exporter = pair.client(1, "c").await;
+    let feed = async {
+        for _ in 0..UPDATES {
+            exporter.publish(b"feed", b"").await.unwrap();
+            listener.message().await.unwrap();
+        }
+    };
+    tokio::join!(
+        flood(&mut bulk, COUNT),
+        receive_in_order(&mut sink, COUNT),
+        feed
+    );
+    assert!(pair.paused_seconds(1, "A").await > 0.0);
+    assert_eq!(pair.paused_seconds(1, "C").await, 0.0);
 }
 
 #[tokio::test]

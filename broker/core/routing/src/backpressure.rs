@@ -116,7 +116,7 @@ pub(crate) fn hold_back(message: &Message<'_>, sub: &Sub, ticket: Ticket) {
 
 /// A sender does not choose who imports its messages or calls its service, so the queues of those accounts must not stop it.
 /// They may stop a consumer that delivers to a subject of their own.
-fn is_foreign(message: &Message<'_>) -> bool {
+pub(crate) fn is_foreign(message: &Message<'_>) -> bool {
     let is_delivery =
         |exported: &Sub| message.is_from_consumer() && subject::is_literal(exported.subject());
     (message.export).is_some_and(|(_, exported)| !is_delivery(exported))

@@ -13,6 +13,7 @@ use budget::{Drain, Purpose, Ticket};
 use wire::headers;
 
 use crate::{
+    backpressure::is_foreign,
     model::{
         connection::{Connection, traits},
         delivery::OriginKind,
@@ -84,6 +85,20 @@ pub(crate) fn ticket(
         // A leafnode that relays between two hubs must not stop one for the other.
         && (link.is_shared() || message.source() != Source::Link(LinkKind::Hub));
     must_wait.then(|| issue_ticket(out, link, key))?
+}
+
+/// The [`ticket`] for a message of `bytes` that has joined its account's queue. An exporter or service of another account
+/// waits only once its messages exceed the queue's quota, so that its importer's flood does not stop it.
+#[inline]
+pub(crate) fn ticket_after_append(
+    out: &mut Outbound,
+    link: &Arc<Connection>,
+    message: &Message<'_>,
+    bytes: usize,
+) -> Option<Ticket> {
+    let ticket = ticket(out, link, message)?;
+    let is_spared = is_foreign(message) && out.spare(message.account.queue_key(), bytes);
+    (!is_spared).then_some(ticket)
 }
 
 /// The ticket is ready when the account's queue has shrunk in the proportion by which the link's backlog is too long.

@@ -201,9 +201,9 @@ fn send_on<F: MaybeTrace>(
     out.messages += 1;
     out.bytes += message.body.len() as u64;
     let must_flush = settle(&mut out, connection);
-    let ticket = backlog::link::ticket(&out, connection, message);
+    let ticket = backlog::link::ticket_after_append(&mut out, connection, message, bytes);
     drop(out);
-    // Exporters and services wait too, because an overflow would lose the messages of every account.
+    // Exporters and services that flood wait too, because an overflow would lose the messages of every account.
     if let Some(ticket) = ticket {
         backpressure::pause_publisher(message, hop.sub, ticket);
     }

@@ -73,7 +73,7 @@ impl Outbound {
         self.turns.as_ref()?.position(key)
     }
 
-    /// Whether an overloaded queue still takes a small reply of `bytes`.
+    /// Whether a full queue still takes `bytes` of light traffic without a pause or a drop.
     pub(crate) fn spare(&mut self, key: QueueKey, bytes: usize) -> bool {
         self.turns.as_mut().is_some_and(|it| it.spare(key, bytes))
     }

@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, VecDeque};
 use super::{CHUNK_BYTES, chunk::Chunks};
 
 const TURN_BYTES: i64 = CHUNK_BYTES as i64;
-/// The small replies that an overloaded queue still takes at once. Half of what it sends renews this quota.
+/// The light traffic that a full queue still takes at once: small replies, and the messages of other accounts' exporters and
+/// services. Half of what it sends renews this quota.
 const SPARED_BYTES_MAX: usize = 256 * 1024;
 
 /// Identifies an account.
@@ -147,7 +148,7 @@ impl Turns {
         Some(self.queues.get(&key)?.position)
     }
 
-    /// Deducts a small reply from the account's quota, if it fits.
+    /// Deducts a message from the account's quota, if it fits.
     pub fn spare(&mut self, key: QueueKey, bytes: usize) -> bool {
         let queue = self.queues.get_mut(&key);
         let queue = queue.filter(|it| it.spared_bytes + bytes <= SPARED_BYTES_MAX);
