@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use messages::{Error, MessageStore, StoredMessage};
+use messages::{Error, Filters, MessageStore, StoredMessage};
 
 use crate::codec::{Damaged, Reader, Writer};
 use crate::seq_runs::SeqRuns;
@@ -56,6 +56,38 @@ impl Held {
             true => 0,
             false => self.bytes.saturating_sub(bytes),
         };
+    }
+
+    /// The last matching message at or before `up_to_seq` that is not held.
+    pub(crate) fn previous_live(
+        &self,
+        store: &dyn MessageStore,
+        filters: &Filters,
+        mut up_to_seq: u64,
+    ) -> Option<u64> {
+        loop {
+            let seq = store.last_matching(filters, up_to_seq)?;
+            match self.seqs.run_of(seq) {
+                Some(run) => up_to_seq = run.start.checked_sub(1)?,
+                None => return Some(seq),
+            }
+        }
+    }
+
+    /// `seq` if it is not held, or else the last message of its subject before it that is not.
+    pub(crate) fn live_version(&self, store: &dyn MessageStore, mut seq: u64) -> Option<u64> {
+        if !self.seqs.contains(seq) {
+            return Some(seq);
+        }
+        let subject = store.subject_of(seq)?;
+        let filters = Filters::one(Bytes::copy_from_slice(subject));
+        loop {
+            seq = self.previous_live(store, &filters, seq.checked_sub(1)?)?;
+            // A stored subject can contain wildcards, and then matches others as a filter.
+            if store.subject_of(seq) == Some(subject) {
+                return Some(seq);
+            }
+        }
     }
 
     /// `None` if no message is held.

@@ -510,12 +510,15 @@ impl Delivery {
         };
         let is_new = candidate.deliveries == 1 && candidate.pick.is_some();
         let is_counted = is_new || candidate.pick.is_none();
+        let held = self.scheduler.held_after(candidate.pick.as_ref(), source);
         let ack = AckToken {
             deliveries: u64::from(candidate.deliveries),
             stream_seq: candidate.message.seq,
             consumer_seq: self.state.delivered().consumer_seq + 1,
             time_ns: candidate.message.time_ns,
-            num_pending: self.num_pending().saturating_sub(u64::from(is_counted)),
+            num_pending: self
+                .num_pending()
+                .saturating_sub(u64::from(is_counted) + held),
         };
         let size = self.size_of(&candidate.message, &ack);
         if !self.pace.allows(now_ns, &candidate.message, is_new, size) {

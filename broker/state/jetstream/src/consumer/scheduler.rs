@@ -147,6 +147,7 @@ impl Scheduler {
                     cx.redelivery.announce_all();
                 }
                 self.policy = Policy::StreamOrder;
+                self.cursor.skip_held(cx.source);
             }
             Some(settings) if self.lanes().is_some_and(|it| it.is_for(&settings, cx)) => {}
             Some(settings) => self.start_lanes(settings, cx, now_ns),
@@ -190,6 +191,16 @@ impl Scheduler {
     /// Matching messages that have not been delivered.
     pub(super) fn num_pending(&self) -> u64 {
         self.cursor.remaining() + self.lanes().map_or(0, LaneScheduler::waiting)
+    }
+
+    /// How many of the pending messages to leave out of the count that goes with this pick. A watcher waits until that
+    /// count is 0, so it must be 0 if only held messages follow.
+    #[inline]
+    pub(super) fn held_after(&self, pick: Option<&Pick>, source: &dyn MessageSource) -> u64 {
+        match pick {
+            Some(Pick::Next(stream_seq)) => self.cursor.held_rest(*stream_seq, source),
+            _ => 0,
+        }
     }
 
     /// Whether a message still awaits its first delivery by this leader.

@@ -40,7 +40,7 @@ pub trait MessageSource {
     /// Whether a message that still exists has passed its deadline, and must not be delivered.
     fn is_expired(&self, message: &StoredMessage) -> Result<bool, Error>;
 
-    /// The expired messages that the stream holds for dead letters.
+    /// The expired messages that the stream holds for dead letters; `None` if there are none.
     fn held(&self) -> Option<&Held> {
         None
     }
@@ -95,6 +95,7 @@ pub struct StoreSource<'a> {
     pub timeline: &'a Timeline,
     /// `None` if the stream has none, or if nothing is delivered from this source.
     pub deadlines: Option<Deadlines<'a>>,
+    pub held: &'a Held,
     pub filters: &'a Filters,
     pub gaps: Gaps,
     pub reach: &'a dyn Fn(&[u8]) -> Reach,
@@ -161,7 +162,7 @@ impl MessageSource for StoreSource<'_> {
     }
 
     fn held(&self) -> Option<&Held> {
-        self.deadlines.as_ref().map(|it| it.held)
+        (!self.held.seqs.is_empty()).then_some(self.held)
     }
 
     fn count_matching(&self, from_seq: u64) -> u64 {
@@ -169,12 +170,19 @@ impl MessageSource for StoreSource<'_> {
     }
 
     fn last_matching(&self) -> Option<u64> {
-        self.store.last_matching(self.filters, u64::MAX)
+        self.held.previous_live(self.store, self.filters, u64::MAX)
     }
 
     fn last_per_subject(&self, up_to_seq: u64) -> Option<SeqList> {
         let needs_list = !self.store.is_one_per_subject(self.filters);
-        needs_list.then(|| self.store.last_per_subject(self.filters, up_to_seq))
+        let newest = needs_list.then(|| self.store.last_per_subject(self.filters, up_to_seq))?;
+        if self.held.seqs.is_empty() {
+            return Some(newest);
+        }
+        let live_version = |seq| self.held.live_version(self.store, seq);
+        let mut seqs = Vec::from_iter(newest.iter().filter_map(live_version));
+        seqs.sort_unstable();
+        Some(SeqList::from_iter(seqs))
     }
 
     fn seq_at_time(&self, time_ns: i64) -> Result<u64, Error> {

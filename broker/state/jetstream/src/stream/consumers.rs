@@ -38,6 +38,7 @@ impl StreamMachine {
             store: &*self.store,
             timeline: &self.timeline,
             deadlines: None,
+            held: &self.held,
             filters: &filters,
             gaps: Gaps::UNKNOWN,
             reach: &|_| Reach::Nobody,

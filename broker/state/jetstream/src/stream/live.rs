@@ -1,11 +1,16 @@
-//! The store as the stream's rules see it: without the expired messages that are [held](crate::deadlines::Held).
+//! The store as the stream's rules see it: without the expired messages that are [held](Held).
 
 use bytes::Bytes;
 use messages::Filters;
 
 use super::StreamMachine;
+use crate::deadlines::Held;
 
 impl StreamMachine {
+    pub fn held(&self) -> &Held {
+        &self.held
+    }
+
     /// The number of messages and their bytes.
     pub(super) fn live_totals(&self) -> (u64, u64) {
         let state = self.store.state();
@@ -21,17 +26,6 @@ impl StreamMachine {
             let seq = self.store.next_matching(filters, from_seq)?;
             match self.held.seqs.run_of(seq) {
                 Some(run) => from_seq = run.end,
-                None => return Some(seq),
-            }
-        }
-    }
-
-    /// The last matching message at or before `up_to_seq`.
-    pub(super) fn previous_live(&self, filters: &Filters, mut up_to_seq: u64) -> Option<u64> {
-        loop {
-            let seq = self.store.last_matching(filters, up_to_seq)?;
-            match self.held.seqs.run_of(seq) {
-                Some(run) => up_to_seq = run.start.checked_sub(1)?,
                 None => return Some(seq),
             }
         }
@@ -55,17 +49,8 @@ impl StreamMachine {
 
     /// The newest message of a literal subject.
     pub(super) fn last_live(&self, subject: &[u8]) -> Option<u64> {
-        let mut seq = self.store.last_for(subject)?;
-        if !self.held.seqs.contains(seq) {
-            return Some(seq);
-        }
-        let filters = filter(subject);
-        loop {
-            seq = self.previous_live(&filters, seq.checked_sub(1)?)?;
-            if self.store.subject_of(seq) == Some(subject) {
-                return Some(seq);
-            }
-        }
+        let seq = self.store.last_for(subject)?;
+        self.held.live_version(&*self.store, seq)
     }
 
     /// The number of messages of a literal subject.

@@ -434,7 +434,7 @@ impl StreamMachine {
             true => self.last_live(subject),
             false => {
                 let filters = Filters::one(Bytes::copy_from_slice(subject));
-                self.previous_live(&filters, u64::MAX)
+                self.held.previous_live(&*self.store, &filters, u64::MAX)
             }
         };
         last.unwrap_or(0)

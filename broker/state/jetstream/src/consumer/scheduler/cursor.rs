@@ -1,6 +1,6 @@
 //! A consumer's position among its matching messages, and the count of those ahead of it.
 
-use messages::SeqList;
+use messages::{Error, SeqList};
 
 use super::{Context, Wait};
 use crate::consumer::feed::News;
@@ -152,9 +152,51 @@ impl Cursor {
         self.count_remaining(source);
     }
 
+    /// Moves past the held messages that come next.
+    pub(super) fn skip_held(&mut self, source: &dyn MessageSource) {
+        if source.held().is_none() || !self.newest.is_empty() {
+            return;
+        }
+        let from_seq = self.next_seq.max(self.listed_until + 1);
+        let next_seq = match next_live(source, from_seq) {
+            Ok(Some(seq)) => seq,
+            Ok(None) => from_seq.max(source.last_seq() + 1),
+            // The delivery skips them later.
+            Err(_) => return,
+        };
+        self.next_seq = next_seq;
+        self.count_remaining(source);
+    }
+
+    /// The number of messages after the next one, `stream_seq`, if all of them are held. Otherwise 0.
+    pub(super) fn held_rest(&self, stream_seq: u64, source: &dyn MessageSource) -> u64 {
+        let rest = self.remaining.saturating_sub(1);
+        let Some(held) = source.held().filter(|it| rest <= it.seqs.len()) else {
+            return 0;
+        };
+        let from_seq = stream_seq.max(self.listed_until) + 1;
+        let is_live =
+            |seq: u64| seq > stream_seq && !held.seqs.contains(seq) && source.contains(seq);
+        match !self.newest.iter().any(is_live) && matches!(next_live(source, from_seq), Ok(None)) {
+            true => rest,
+            false => 0,
+        }
+    }
+
     fn count_remaining(&mut self, source: &dyn MessageSource) {
         let from_seq = self.next_seq.max(self.listed_until + 1);
         self.starts_beyond_end = from_seq > source.last_seq() + 1;
         self.remaining = self.newest.len() + source.count_matching(from_seq);
     }
+}
+
+/// The first matching message at or after `from_seq` that is not held.
+fn next_live(source: &dyn MessageSource, mut from_seq: u64) -> Result<Option<u64>, Error> {
+    while let Some(seq) = source.next_matching(from_seq)? {
+        match source.held().and_then(|it| it.seqs.run_of(seq)) {
+            Some(run) => from_seq = run.end,
+            None => return Ok(Some(seq)),
+        }
+    }
+    Ok(None)
 }

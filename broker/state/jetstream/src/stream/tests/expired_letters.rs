@@ -5,7 +5,10 @@ use proptest::prelude::*;
 use super::*;
 use crate::command::ConsumerProgress;
 use crate::consumer::detached::{Change, Detached, Uncopied};
-use crate::consumer::{AckPolicy, ConsumerConfig, Fact, Progress};
+use crate::consumer::source::{Gaps, Reach};
+use crate::consumer::{
+    AckPolicy, ConsumerConfig, DeliverPolicy, Delivery, Fact, Issuer, Progress, Setup, StoreSource,
+};
 use crate::dead_letter::{EXPIRED_KEY, TARGET_KEY};
 use crate::deadlines::Moment;
 use crate::read::{msg_get, parse_request};
@@ -258,5 +261,82 @@ proptest! {
         copied.sort_unstable();
         prop_assert_eq!(copied, Vec::from_iter(expired));
         prop_assert_eq!(holding.seqs(), plain.seqs());
+    }
+}
+
+/// What a new consumer delivers, and whether its first count and that of each delivery say that nothing follows.
+fn watch(stream: &mut Fixture, deliver_policy: DeliverPolicy) -> (bool, Vec<(u64, bool)>) {
+    let config = Box::new(ConsumerConfig {
+        ack_policy: AckPolicy::None,
+        deliver_policy,
+        max_waiting: 1,
+        max_deliver: -1,
+        filter_subject: "job.*".to_owned(),
+        ..ConsumerConfig::default()
+    });
+    let name = "watcher".to_owned();
+    stream
+        .answer(Action::CreateConsumer { name, config })
+        .unwrap();
+    let machine = &stream.machine;
+    let consumer = machine.consumers().get("watcher").unwrap();
+    let source = StoreSource {
+        store: machine.store(),
+        timeline: machine.timeline(),
+        deadlines: None,
+        held: machine.held(),
+        filters: &consumer.filters,
+        gaps: Gaps::UNKNOWN,
+        reach: &|_| Reach::Ready,
+    };
+    let setup = Setup {
+        stream: "S",
+        consumer: "watcher",
+        issuer: Issuer::new("id", consumer.created_ns, 0, &consumer.state),
+        config: std::sync::Arc::new(consumer.config.clone()),
+        state: consumer.state.clone(),
+        max_message_bytes: 1024,
+    };
+    let mut delivery = Delivery::new(setup, &source, stream.now_ns);
+    let is_empty = delivery.live_info().num_pending == 0;
+    let mut out = Vec::new();
+    delivery.pull(stream.now_ns, b"10", "inbox".into(), &source, &mut out);
+    delivery.run(stream.now_ns, &source, &mut out).unwrap();
+    let delivered = out.iter().filter_map(|action| match action {
+        crate::consumer::Action::Deliver { ack, .. } => {
+            Some((ack.stream_seq, ack.num_pending == 0))
+        }
+        _ => None,
+    });
+    (is_empty, delivered.collect())
+}
+
+#[test]
+fn a_new_watcher_sees_the_same_whether_expired_messages_are_held_or_removed() {
+    let ttl: &[(&str, &str)] = &[("Nats-TTL", "5s")];
+    let policies = [
+        DeliverPolicy::All,
+        DeliverPolicy::Last,
+        DeliverPolicy::LastPerSubject,
+    ];
+    for subjects in [["job.1", "job.2", "job.3"], ["job.1", "job.2", "job.1"]] {
+        for (expiring, policy) in (0..8usize).flat_map(|it| policies.map(|policy| (it, policy))) {
+            let [held, removed] = [true, false].map(|has_setting| {
+                let mut stream = Fixture::new(StreamConfig {
+                    allow_msg_ttl: true,
+                    ..config()
+                });
+                create(&mut stream, "worker", has_setting);
+                for (index, subject) in subjects.into_iter().enumerate() {
+                    let headers = &ttl[..(expiring >> index) & 1];
+                    stream.publish(subject, headers, "x").unwrap();
+                }
+                stream.now_ns += 6 * SECOND;
+                stream.apply(Action::Tick);
+                watch(&mut stream, policy)
+            });
+            assert_eq!(held.1.is_empty(), expiring == 7);
+            assert_eq!(held, removed, "{subjects:?} {expiring:03b} {policy:?}");
+        }
     }
 }

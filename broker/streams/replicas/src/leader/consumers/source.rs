@@ -265,6 +265,7 @@ fn unattended<'a>(machine: &'a StreamMachine, filters: &'a Filters) -> StoreSour
         store: machine.store(),
         timeline: machine.timeline(),
         deadlines: None,
+        held: machine.held(),
         filters,
         gaps: Gaps::UNKNOWN,
         reach: &|_| Reach::Ready,

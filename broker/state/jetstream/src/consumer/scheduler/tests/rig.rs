@@ -80,6 +80,7 @@ fn source(machine: &StreamMachine) -> StoreSource<'_> {
         store: machine.store(),
         timeline: machine.timeline(),
         deadlines: None,
+        held: machine.held(),
         filters: &machine.consumers().get(NAME).unwrap().filters,
         gaps: Gaps::UNKNOWN,
         reach: &|_| Reach::Ready,
