@@ -28,11 +28,7 @@ const calls = {
   "consumer get-then-update": async (metadata) => consumers.update("JOBS", "worker", edited(await consumers.info("JOBS", "worker"), metadata)),
   "bucket create": (metadata) => new Kvm(js).create("flags", { metadata }),
   "bucket update": (metadata) => streams.update("KV_flags", { metadata }),
-  "locks create": async (metadata) => {
-    await new Kvm(js).create("locks", { markerTTL: MINUTE_MS, metadata });
-    // Leases need this, and only this client leaves it out.
-    await streams.update("KV_locks", { deny_delete: true });
-  },
+  "locks create": (metadata) => new Kvm(js).create("locks", { markerTTL: MINUTE_MS, metadata }),
   "locks update": (metadata) => streams.update("KV_locks", { metadata }),
   "store create": (metadata) => new Objm(js).create("files", { metadata }),
   "store update": (metadata) => streams.update("OBJ_files", { metadata }),

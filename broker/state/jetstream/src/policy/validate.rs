@@ -92,7 +92,6 @@ fn check_for_streams(policy: &Policy) -> Result<(), ApiError> {
         subjects: vec!["$KV.sample.>".to_owned()],
         max_msgs_per_subject: 1,
         allow_msg_ttl: true,
-        deny_delete: true,
         metadata: policy.settings.clone(),
         ..StreamConfig::default()
     };

@@ -107,7 +107,8 @@ impl StreamMachine {
         if self.config.sealed {
             return Ok(Err(ApiError::STREAM_SEALED));
         }
-        if self.config.deny_delete {
+        // Erasing a lease's value would leave its copies in the records of touches.
+        if self.config.deny_delete || (self.has_leases() && self.config.mirror.is_none()) {
             return Ok(Err(ApiError::stream_msg_delete_failed(
                 "message delete not permitted",
             )));

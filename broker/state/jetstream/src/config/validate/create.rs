@@ -263,9 +263,6 @@ fn check_leases(config: &StreamConfig, context: &Context) -> Result<(), ApiError
         "a history of 1 (max_msgs_per_subject)"
     } else if !config.allow_msg_ttl {
         "per-message TTLs (allow_msg_ttl)"
-    } else if !config.deny_delete {
-        // Erasing a value would leave its copy in the record of a touch.
-        "deny_delete; set it on the bucket's stream"
     } else {
         return Ok(());
     };

@@ -11,7 +11,6 @@ fn bucket_config() -> StreamConfig {
         subjects: vec!["k".to_owned()],
         max_msgs_per_subject: 1,
         allow_msg_ttl: true,
-        deny_delete: true,
         metadata: [(keys::LEASES.to_owned(), "true".to_owned())].into(),
         ..config()
     }
@@ -237,14 +236,6 @@ fn leases_need_a_bucket_with_one_revision_and_ttls_at_their_feature_level() {
             false,
             "TTLs",
         ),
-        (
-            StreamConfig {
-                deny_delete: false,
-                ..bucket_config()
-            },
-            false,
-            "deny_delete",
-        ),
         (bucket_config(), true, "feature level"),
     ];
     for (config, lacks_leases, reason) in cases {
@@ -255,4 +246,17 @@ fn leases_need_a_bucket_with_one_revision_and_ttls_at_their_feature_level() {
         let error = validate_create(&config, &context).unwrap_err();
         assert!(error.description.contains(reason), "{error}");
     }
+}
+
+#[test]
+fn a_lease_cannot_be_erased_even_without_deny_delete() {
+    let mut stream = held(bucket_config());
+    assert_eq!(touch(&mut stream, "1"), Ok(1));
+    let erase = Action::DeleteMsg {
+        seq: 1,
+        no_erase: false,
+    };
+    let error = stream.answer(erase).unwrap_err();
+    assert!(error.description.contains("not permitted"), "{error}");
+    assert!(stream.machine.store().contains(1));
 }
