@@ -50,9 +50,9 @@ use crate::{AccountRef, DeletionPolicy, Policies, StreamRateLimits, SyncStatus};
     "deadLetter, retry and scheduling are settings of consumers; set consumers, such as '*'"
 ))]
 #[x_kube(validation = Rule::new(
-    "!has(self.consumers) || (!has(self.rateLimits) && !has(self.acceptDeadLettersFrom) && !has(self.archive) && !self.denyPurge)"
+    "!has(self.consumers) || (!has(self.rateLimits) && !has(self.acceptDeadLettersFrom) && !has(self.archive) && !has(self.leases) && !has(self.staleReads) && !self.denyPurge)"
 ).message(
-    "rateLimits, acceptDeadLettersFrom, archive and denyPurge are settings of streams; move them to a Policy without consumers"
+    "rateLimits, acceptDeadLettersFrom, archive, leases, staleReads and denyPurge are settings of streams; move them to a Policy without consumers"
 ))]
 #[serde(rename_all = "camelCase")]
 pub struct PolicySpec {
@@ -94,6 +94,14 @@ pub struct PolicySpec {
     /// For streams: when their messages move to the Cluster's archive.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<PolicyArchive>,
+    /// For buckets: if true, let a write without a TTL inherit that of the value it replaces, and let a touch extend it.
+    /// A bucket needs a history of 1 and per-key TTLs. Default: each bucket's own setting.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leases: Option<bool>,
+    /// For streams: if true, let each replica answer direct gets without asking the leader. Answers may then miss
+    /// acknowledged writes. Default: each stream's own setting.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stale_reads: Option<bool>,
     /// Refuse to delete the streams or consumers, also for the operator, until the policy is changed or deleted.
     #[serde(default)]
     pub deny_delete: bool,

@@ -2,7 +2,7 @@
 
 use api::Kind;
 use client::policies::{LIST, PROBE_TIMEOUT};
-use jetstream_api::keys::{ARCHIVE_AFTER, DENY_DELETE, DENY_PURGE};
+use jetstream_api::keys::{ARCHIVE_AFTER, DENY_DELETE, DENY_PURGE, LEASES, STALE_READS};
 use jetstream_api::policy::Policy;
 use serde_json::{Map, Value, json};
 
@@ -82,6 +82,11 @@ fn fields(policy: &Policy) -> Map<String, Value> {
             fields.insert(field.to_owned(), json!(true));
         }
     }
+    for (key, field) in [(LEASES, "leases"), (STALE_READS, "staleReads")] {
+        if let Some(value) = policy.settings.get(key) {
+            fields.insert(field.to_owned(), json!(value == "true"));
+        }
+    }
     fields
 }
 
@@ -101,7 +106,7 @@ mod tests {
             domain: None,
         };
         let of_consumers = json!({"weir.dev/dead-letter-stream": "F", "weir.dev/dead-letter-expired": "true", "weir.dev/fair-by": "2", DENY_DELETE: "true"});
-        let of_streams = json!({"weir.dev/max-bytes-per-second": "1024", ARCHIVE_AFTER: "1d", DENY_PURGE: "true"});
+        let of_streams = json!({"weir.dev/max-bytes-per-second": "1024", ARCHIVE_AFTER: "1d", DENY_PURGE: "true", LEASES: "true", STALE_READS: "false"});
         for (consumers, mut settings) in [("*", of_consumers), ("", of_streams)] {
             settings["weir.dev/newer"] = json!("1");
             let policy =

@@ -6,7 +6,7 @@ use api::consumer::Retry;
 use api::{PolicySpec, Resource};
 use jetstream_api::keys::{
     ARCHIVE_AFTER, DEAD_LETTER_EXPIRED, DEAD_LETTER_STREAM, DEAD_LETTERS_FROM, DENY_DELETE,
-    DENY_PURGE,
+    DENY_PURGE, LEASES, STALE_READS,
 };
 use jetstream_api::policy::Policy;
 
@@ -74,6 +74,11 @@ pub(crate) fn settings(spec: &PolicySpec) -> BTreeMap<String, String> {
     }
     if let Some(archive) = &spec.archive {
         set(ARCHIVE_AFTER, &archive.after);
+    }
+    for (key, is_on) in [(LEASES, spec.leases), (STALE_READS, spec.stale_reads)] {
+        if let Some(is_on) = is_on {
+            set(key, &is_on.to_string());
+        }
     }
     if spec.deny_delete {
         set(DENY_DELETE, "true");
