@@ -488,6 +488,8 @@ fn why_consumer_not_live(
         ))
     } else if is_limited || survey.source.exhausted.contains(&key) && !is_retrying {
         Some(describe_exhausted(consumer))
+    } else if let Some(reason) = describe_waiting_letters(consumer).filter(|_| !is_mirrored) {
+        Some(reason)
     } else if consumer.config.opt_start_time > Some(stream.state.last_ts)
         && consumer.num_pending + consumer.num_ack_pending > 0
     {
@@ -620,6 +622,15 @@ impl Choices {
     pub(crate) fn accepts_repeats_of(&self, consumer: &ConsumerInfo) -> bool {
         self.accept_repeats || self.rewrite_consumers && consumer.is_scheduled()
     }
+}
+
+/// A mirror does not get the expired or redriven messages that wait to become dead letters.
+pub(crate) fn describe_waiting_letters(consumer: &ConsumerInfo) -> Option<String> {
+    let name = &consumer.name;
+    let count = consumer.dead_letter.as_ref()?.pending;
+    (count > 0).then(|| {
+        format!("consumer {name} has {count} waiting dead letters, which only a backup keeps")
+    })
 }
 
 pub(crate) fn describe_repeats(consumer: &ConsumerInfo) -> String {

@@ -1,4 +1,4 @@
-//! Stops a cut-over that would repeat finished work, or drop messages that reached `max_deliver`.
+//! Stops a cut-over that would repeat finished work, or drop waiting dead letters or messages that reached `max_deliver`.
 //!
 //! A consumer that moves live starts again at its oldest unacknowledged message. A backup keeps its exact state.
 
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use client::ConsumerInfo;
 
-use crate::plan::{describe_exhausted, describe_repeats};
+use crate::plan::{describe_exhausted, describe_repeats, describe_waiting_letters};
 use crate::survey::may_have_exhausted;
 use crate::{Migration, consumers};
 
@@ -21,7 +21,7 @@ pub async fn check(migration: &Migration, stream: &str) -> Result<()> {
     loop {
         let mut consumers = consumers::moving(&migration.source, stream).await?;
         let info = migration.source.stream(stream).await?;
-        let mut loss = None;
+        let mut loss = consumers.iter().find_map(describe_waiting_letters);
         for consumer in &consumers {
             if may_have_exhausted(&migration.source, &info, consumer).await? {
                 loss = Some(describe_exhausted(consumer));

@@ -95,6 +95,17 @@ fn the_version_of_the_source_limits_the_methods() {
 }
 
 #[test]
+fn waiting_dead_letters_go_by_backup() {
+    for (pending, expected) in [(0, "S:Live"), (1, "S:Backup")] {
+        let mut survey = survey(vec![stream("S", json!({}))], vec![]);
+        let consumer = json!({"name": "c", "config": {}, "dead_letter": {"pending": pending}});
+        let consumers = vec![serde_json::from_value(consumer).unwrap()];
+        survey.source.consumers.insert("S".to_owned(), consumers);
+        assert_eq!(by_default(&survey), expected);
+    }
+}
+
+#[test]
 fn consumers_are_rewritten_only_on_request() {
     let survey = with_consumer(survey(vec![stream("S", json!({}))], vec![]), "new");
     assert_eq!(by_default(&survey), "S:Backup");
