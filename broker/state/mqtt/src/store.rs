@@ -10,6 +10,7 @@
 //! - `backlog`: a session's next message; `delivery`: from there to its device; `withholding`: what it may not receive;
 //!   `exclusions`: what of that it is not owed.
 //! - `index`, `claims`: which messages are needed; `removal`: of the others; `interest`: the filters for routing.
+//! - `expiry`: removal of the queued messages that have expired.
 //! - `listing`: sessions, for monitoring.
 
 mod access;
@@ -20,6 +21,7 @@ mod delivery;
 mod edges;
 pub(crate) mod exchange;
 mod exclusions;
+mod expiry;
 mod import;
 mod inbound;
 mod index;
@@ -58,6 +60,7 @@ use self::claims::Claims;
 use self::delivery::Ready;
 use self::edges::Edge;
 pub use self::exchange::{EventFrame, Input, RetainedUpdate};
+use self::expiry::Expiry;
 pub use self::import::Importer;
 use self::index::Index;
 use self::interest::Interest;
@@ -139,6 +142,7 @@ pub struct Store {
     /// The last change of a retained message is applied together with this sequence.
     retained_seq: u64,
     index: Index,
+    expiry: Expiry,
     tombstones: Tombstones,
     rebuild: Option<Rebuild>,
     postponed: Vec<Postponed>,
@@ -210,6 +214,7 @@ impl Store {
             notes,
             retained_seq: 0,
             index: Index::new(Claims::new(id, interest)),
+            expiry: Expiry::new(last_seq),
             tombstones: Tombstones::load(log),
             rebuild: Some(Rebuild::new(last_seq)),
             postponed: Vec::new(),
@@ -282,6 +287,7 @@ impl Store {
             || self.due_refreshes > 0
             || !self.index.claims.releases.is_empty()
             || self.has_due_sessions()
+            || self.has_due_expiries()
     }
 
     /// Whether ticks can be left out.
@@ -290,6 +296,7 @@ impl Store {
             && self.sessions.is_empty()
             && self.writer.memory_bytes() == 0
             && self.index.deadlines.is_empty()
+            && self.expiry.is_idle()
             && !self.is_full()
     }
 
@@ -357,6 +364,7 @@ impl Store {
         self.refresh_stale(is_tick);
         self.save_sessions();
         self.remove_released(log);
+        self.remove_expired(log, is_tick);
         let interest = &mut self.index.claims.interest;
         self.round.interest = interest.take_changes(self.rebuild.is_none());
         interest.save_if_grown(&mut self.writer);

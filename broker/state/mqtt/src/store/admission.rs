@@ -67,6 +67,7 @@ impl Store {
         let queue_bytes = 2 * size_of::<super::record::Entry>() * self.queued;
         self.index.memory_bytes()
             + self.tombstones.memory_bytes()
+            + self.expiry.memory_bytes()
             + self.writer.memory_bytes()
             + queue_bytes
     }

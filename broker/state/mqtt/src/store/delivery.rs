@@ -304,8 +304,9 @@ impl Store {
             return;
         }
         let seq = seq_of(entry.position);
-        // The group's claim may pass the message before this session is refreshed.
-        if entry.group != NO_KEY && loaded.footprint.pins.last() != Some(&seq) {
+        // The group's claim may pass the message before this session is refreshed, or the message may expire.
+        let needs_pin = entry.group != NO_KEY || stored.expires_ms.is_some();
+        if needs_pin && loaded.footprint.pins.last() != Some(&seq) {
             loaded.footprint.pins.push(seq);
             self.index.claims.pin(seq);
         }
@@ -409,7 +410,7 @@ impl Store {
             false => self.writer.fetch(log, flight.entry.position),
         };
         let Some(stored) = stored else {
-            // The message has expired or was a replaced retained one. With QoS 2 the device may still hold the identifier.
+            // A retained message has expired or was replaced. With QoS 2 the device may still hold the identifier.
             if qos != QoS::ExactlyOnce {
                 return drop(self.end_flight(key, index));
             }

@@ -65,15 +65,16 @@ impl Importer {
         subject: Vec<u8>,
         packed: &[u8],
         expires_ms: Option<u64>,
-        replaces: bool,
+        is_retained: bool,
     ) -> u64 {
         let stored = Stored {
             publisher: NO_KEY,
             expires_ms,
             packed,
         };
-        let ttl = ttl_seconds(expires_ms, self.now_ms);
-        self.writer.put(subject, encode(&stored), replaces, ttl)
+        // Any other message may be in flight when it expires, so it stays while it is pinned.
+        let ttl = ttl_seconds(expires_ms, self.now_ms).filter(|_| is_retained);
+        self.writer.put(subject, encode(&stored), is_retained, ttl)
     }
 
     /// Adds a session, whose queue is in `listed` and whose flights are in `progress`. Their positions are those from

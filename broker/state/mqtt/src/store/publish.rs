@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::Store;
 use super::log::Log;
-use super::record::{Entry, Key, NO_KEY, Position, Stored};
+use super::record::{Entry, Key, NO_KEY, Position, Stored, seq_of};
 use super::retained::forwarded_subject;
 use crate::binary::pack;
 use crate::frame::Push;
@@ -262,8 +262,11 @@ impl Store {
     fn distribute(&mut self, subject: &[u8], stored: &Stored<'_>, mut audience: Audience) {
         // An absent session's messages have a record each, so that the subject index can count them.
         let may_join = audience.absent == 0 && self.rebuild.is_none();
-        let position = (audience.needs_record)
-            .then(|| self.writer.append(subject, stored, may_join, self.now_ms));
+        let position =
+            (audience.needs_record).then(|| self.writer.append(subject, stored, may_join));
+        if let (Some(position), Some(expires_ms)) = (position, stored.expires_ms) {
+            self.expiry.add(seq_of(position), expires_ms);
+        }
         // Names the message in this round's frames if it has no position.
         self.last_unstored -= 1;
         let max_queued = self.max_memory_bytes() / (8 * size_of::<Entry>());

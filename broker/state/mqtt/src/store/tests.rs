@@ -2,6 +2,7 @@
 
 mod backlogs;
 mod denials;
+mod expiry;
 mod faults;
 mod growth;
 mod imports;

@@ -26,8 +26,8 @@ pub(super) struct Writer {
     /// The size of the commit.
     pub bytes: usize,
     last_commit_bytes: usize,
-    /// The subject and the TTL of the run in `buffer`.
-    open: Option<(Bytes, Option<u32>)>,
+    /// The subject of the run in `buffer`.
+    open: Option<Bytes>,
     buffer: BytesMut,
     scratch: Vec<u8>,
     /// The newest runs, among them all that the log may lack.
@@ -40,7 +40,7 @@ pub(super) struct Writer {
     current: Option<Record>,
 }
 
-/// The TTL of a record whose message expires. It ends later than the message, whatever the rounding.
+/// The TTL of a retained message that expires. It ends later than the message, whatever the rounding.
 pub(super) fn ttl_seconds(expires_ms: Option<u64>, now_ms: u64) -> Option<u32> {
     let seconds = expires_ms?.saturating_sub(now_ms).div_ceil(1000) + 1;
     Some(seconds.try_into().unwrap_or(u32::MAX))
@@ -79,20 +79,13 @@ impl Writer {
 
     /// Appends a message, to the open run if it `may_join` one and fits.
     #[inline]
-    pub fn append(
-        &mut self,
-        subject: &[u8],
-        stored: &Stored<'_>,
-        may_join: bool,
-        now_ms: u64,
-    ) -> Position {
+    pub fn append(&mut self, subject: &[u8], stored: &Stored<'_>, may_join: bool) -> Position {
         let may_join = may_join && stored.expires_ms.is_none();
-        let continues = |(open, _): &(Bytes, _)| open[MESSAGES.len()..] == *subject;
+        let continues = |open: &Bytes| open[MESSAGES.len()..] == *subject;
         if !(may_join && self.buffer.len() < RUN_BYTES && self.open.as_ref().is_some_and(continues))
         {
             self.close_run();
-            let ttl = ttl_seconds(stored.expires_ms, now_ms);
-            self.open = Some((prefixed(MESSAGES, subject).into(), ttl));
+            self.open = Some(prefixed(MESSAGES, subject).into());
             self.last_seq += 1;
             self.bytes += RECORD_OVERHEAD_BYTES + subject.len();
         }
@@ -120,7 +113,7 @@ impl Writer {
     }
 
     fn close_run(&mut self) {
-        let Some((subject, ttl_seconds)) = self.open.take() else {
+        let Some(subject) = self.open.take() else {
             return;
         };
         let payload = self.buffer.split().freeze();
@@ -133,7 +126,7 @@ impl Writer {
             subject,
             payload,
             replaces: false,
-            ttl_seconds,
+            ttl_seconds: None,
         });
     }
 
