@@ -1,5 +1,6 @@
 //! Finds the next message of a session or group: in memory while it keeps up, and otherwise through the log's subject index.
 
+use std::cell::Cell;
 use std::ops::Range;
 
 use subject::FilterIndex;
@@ -14,6 +15,11 @@ use crate::session::{Filter, Message, QoS, SubscriptionOptions};
 /// How much is read ahead for one session.
 const READ_RECORDS: usize = 512;
 const READ_BYTES: usize = 512 << 10;
+/// Reading ahead also stops after this much work on matching, which a session with overlapping filters can reach.
+const MATCH_STEPS: usize = 8192;
+/// So many matches of a subscription count as one step, and so many copied subscription identifiers.
+const MATCHES_PER_STEP: usize = 16;
+const IDENTIFIERS_PER_STEP: usize = 128;
 
 /// What reading needs of the store.
 pub(super) struct Reader<'a> {
@@ -254,31 +260,37 @@ impl Loaded {
         };
         let queued = self.queue.entries.len();
         let records = reader.read(&filters, seq_of(from)..end_seq, max_records);
-        if let Some(last) = records.last() {
-            self.enqueue_matches(from, &records);
-            self.unread = Some(start_of(last.seq + 1));
+        if !records.is_empty() {
+            let examined = self.enqueue_matches(from, &records, MATCH_STEPS);
+            *reader.steps += examined.match_steps;
+            self.unread = Some(start_of(examined.last_seq + 1));
             reader.writer.remember(records);
         } else if end_seq < unapplied_seq {
             self.unread = Some(start_of(end_seq));
         } else {
-            *reader.steps += self.enqueue_matches(from, reader.writer.unapplied()) / 8;
+            let examined = self.enqueue_matches(from, reader.writer.unapplied(), usize::MAX);
+            *reader.steps += examined.messages / 8 + examined.match_steps;
             self.unread = None;
         }
         *reader.queued += self.queue.entries.len() - queued;
         reader.changes.outdate(self);
     }
 
-    /// Returns how many messages it has examined.
+    /// Examines whole records, at least one, until matching has taken `max_steps`.
     fn enqueue_matches<'a>(
         &mut self,
         from: Position,
         records: impl IntoIterator<Item = &'a Record>,
-    ) -> usize {
+        max_steps: usize,
+    ) -> Examined {
         let session = &self.session;
-        let mut matcher = None;
-        let mut examined = 0;
+        let mut matcher: Option<Matcher<'_>> = None;
+        let mut examined = Examined::default();
+        let steps = Cell::new(0);
+        let records = records.into_iter().take_while(|_| steps.get() < max_steps);
+        let records = records.inspect(|record| examined.last_seq = record.seq);
         for (position, stored) in messages(records) {
-            examined += 1;
+            examined.messages += 1;
             let Some(message) = stored.message() else {
                 continue;
             };
@@ -288,7 +300,9 @@ impl Loaded {
                 continue;
             }
             let matcher = matcher.get_or_insert_with(|| Matcher::new(session.own_subscriptions()));
-            if let Some(entry) = matcher.entry(position, &message, stored.publisher == self.key)
+            let entry = matcher.entry(position, &message, stored.publisher == self.key);
+            steps.set(matcher.steps);
+            if let Some(entry) = entry
                 && (entry.qos > QoS::AtMostOnce || position >= session.status.attached)
             {
                 self.queue.bytes += stored.packed.len();
@@ -299,8 +313,16 @@ impl Loaded {
                 });
             }
         }
+        examined.match_steps = steps.get();
         examined
     }
+}
+
+#[derive(Default)]
+struct Examined {
+    last_seq: u64,
+    messages: usize,
+    match_steps: usize,
 }
 
 impl Reader<'_> {
@@ -325,6 +347,16 @@ fn messages<'a>(
 struct Matcher<'a> {
     subscriptions: Vec<(&'a Filter, &'a Subscription)>,
     index: FilterIndex,
+    steps: usize,
+    /// The last result that was costly, and that holds for later messages too.
+    last: Option<Matched>,
+}
+
+struct Matched {
+    subject: Box<[u8]>,
+    /// The message's QoS and retain flag, and whether the session has published it.
+    flags: (QoS, bool, bool),
+    entry: Option<Entry>,
 }
 
 impl<'a> Matcher<'a> {
@@ -337,20 +369,52 @@ impl<'a> Matcher<'a> {
         Matcher {
             subscriptions,
             index,
+            steps: 0,
+            last: None,
         }
     }
 
-    fn entry(&self, position: Position, message: &Message<&[u8]>, is_own: bool) -> Option<Entry> {
+    /// Positions must increase from call to call.
+    fn entry(
+        &mut self,
+        position: Position,
+        message: &Message<&[u8]>,
+        is_own: bool,
+    ) -> Option<Entry> {
+        let flags = (message.qos, message.retain, is_own);
+        if let Some(last) = &self.last
+            && last.flags == flags
+            && *last.subject == *message.subject
+        {
+            let identifiers = last.entry.as_ref().map_or(0, |it| it.identifiers.len());
+            self.steps += identifiers / IDENTIFIERS_PER_STEP;
+            return last.entry.clone();
+        }
+        let mut count = 0;
+        let mut latest_since = 0;
         let numbers = self.index.matching(message.subject).flatten();
         let matches = numbers.map(|number| self.subscriptions[*number as usize]);
+        let matches = matches.inspect(|(_, it)| {
+            count += 1;
+            latest_since = it.since.max(latest_since);
+        });
         let matches = matches.filter(|(filter, it)| {
             it.since <= position
                 && !(filter.hides(message.subject) || is_own && it.options.no_local)
         });
         let entries = matches.map(|(_, it)| Entry::new(&it.options, message.qos, message.retain));
-        entries.reduce(|mut entry, mut other| {
+        let entry = entries.reduce(|mut entry, mut other| {
             entry.merge(&mut other);
             entry
-        })
+        });
+        self.steps += count / MATCHES_PER_STEP;
+        if count >= MATCHES_PER_STEP && latest_since <= position {
+            self.last = Some(Matched {
+                subject: message.subject.into(),
+                flags,
+                entry: entry.clone(),
+            });
+        }
+        entry
     }
 }

@@ -17,6 +17,8 @@ use super::record::{Position, seq_of};
 const MAX_TOKENS: usize = u64::BITS as usize;
 /// The memory of a claim, a pin or a shape.
 const ENTRY_BYTES: usize = 40;
+/// Looking a subject up for this many shapes counts as one step of a round.
+const SHAPES_PER_STEP: usize = 4;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Claim {
@@ -29,11 +31,56 @@ pub(super) struct Claim {
     pub is_routed: bool,
 }
 
+impl Claim {
+    fn has_interest_of(&self, other: &Claim) -> bool {
+        self.is_routed == other.is_routed && self.filter == other.filter
+    }
+}
+
+/// The claims that differ from the one at the same index of `others`, each with that one.
+fn changed<'a>(
+    claims: &'a [Claim],
+    others: &'a [Claim],
+) -> impl Iterator<Item = (&'a Claim, Option<&'a Claim>)> {
+    let indexed = claims.iter().enumerate();
+    let pairs = indexed.map(|(index, claim)| (claim, others.get(index)));
+    pairs.filter(|(claim, other)| Some(*claim) != *other)
+}
+
 /// Records that may have lost their last claim or pin.
 pub(super) struct Release {
-    /// `None` for every subject.
-    pub filter: Option<Box<[u8]>>,
+    /// Empty for every subject.
+    pub filters: Vec<Box<[u8]>>,
     pub seqs: Range<u64>,
+}
+
+/// The releases that are still to be examined, oldest first.
+#[derive(Default)]
+pub(super) struct Releases {
+    queue: VecDeque<Release>,
+    filters: usize,
+}
+
+impl Releases {
+    /// The number of releases and of their filters.
+    pub fn size(&self) -> usize {
+        self.queue.len() + self.filters
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.queue.is_empty()
+    }
+
+    pub fn push(&mut self, release: Release) {
+        self.filters += release.filters.len();
+        self.queue.push_back(release);
+    }
+
+    pub fn pop(&mut self) -> Option<Release> {
+        let release = self.queue.pop_front()?;
+        self.filters -= release.filters.len();
+        Some(release)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -80,7 +127,7 @@ pub(super) struct Claims {
     shapes: BTreeMap<Shape, u64>,
     pins: BTreeMap<u64, u64>,
     pub interest: Interest,
-    pub releases: VecDeque<Release>,
+    pub releases: Releases,
 }
 
 /// Returns whether that was the last.
@@ -101,13 +148,19 @@ impl Claims {
             shapes: BTreeMap::new(),
             pins: BTreeMap::new(),
             interest,
-            releases: VecDeque::new(),
+            releases: Releases::default(),
         }
     }
 
     pub fn memory_bytes(&self) -> usize {
         let claims = self.claims[0].len() + self.claims[1].len() + self.further_backlogs.len();
-        ENTRY_BYTES * (claims + self.shapes.len() + self.pins.len() + 2 * self.releases.len())
+        ENTRY_BYTES * (claims + self.shapes.len() + self.pins.len() + self.releases.size())
+    }
+
+    /// The work of looking up one subject.
+    #[inline]
+    pub fn lookup_steps(&self) -> usize {
+        self.shapes.len() / SHAPES_PER_STEP
     }
 
     /// The same for a filter of this shape and for the subjects that it matches.
@@ -146,14 +199,51 @@ impl Claims {
     }
 
     pub fn add(&mut self, claim: &Claim) {
+        self.add_interest(claim);
+        self.insert(claim);
+    }
+
+    /// Replaces the claims of one session. Filters that release the same records share a release, so that a record is examined
+    /// once however many of them match it.
+    pub fn replace(&mut self, old: &[Claim], new: &[Claim]) {
+        // Add first, so that only what the new claims lack is released.
+        for (claim, before) in changed(new, old) {
+            if !before.is_some_and(|it| it.has_interest_of(claim)) {
+                self.add_interest(claim);
+            }
+            self.insert(claim);
+        }
+        let mut released: BTreeMap<(u64, u64), Vec<Box<[u8]>>> = BTreeMap::new();
+        for (claim, after) in changed(old, new) {
+            let shape = Shape::of(&claim.filter);
+            if claim.is_routed && !after.is_some_and(|it| it.has_interest_of(claim)) {
+                self.interest.remove(&summarized(shape, &claim.filter));
+            }
+            let seqs = self.remove(shape, claim);
+            if !seqs.is_empty() {
+                let filters = released.entry((seqs.start, seqs.end)).or_default();
+                filters.push(summarized(shape, &claim.filter));
+            }
+        }
+        for ((start, end), filters) in released {
+            let seqs = start..end;
+            self.releases.push(Release { filters, seqs });
+        }
+    }
+
+    fn add_interest(&mut self, claim: &Claim) {
+        if claim.is_routed {
+            let shape = Shape::of(&claim.filter);
+            self.interest.add(&summarized(shape, &claim.filter));
+        }
+    }
+
+    fn insert(&mut self, claim: &Claim) {
         let shape = Shape::of(&claim.filter);
         let hash = self.hash(shape, &claim.filter);
         let has_backlog = self.lowest_of(true, hash).is_some();
         if !has_backlog && self.lowest_of(false, hash).is_none() {
             *self.shapes.entry(shape).or_default() += 1;
-        }
-        if claim.is_routed {
-            self.interest.add(&summarized(shape, &claim.filter));
         }
         if has_backlog && claim.is_backlog {
             *self.further_backlogs.entry(hash).or_default() += 1;
@@ -162,8 +252,8 @@ impl Claims {
         *claims.entry((hash, claim.from)).or_default() += 1;
     }
 
-    pub fn remove(&mut self, claim: Claim) {
-        let shape = Shape::of(&claim.filter);
+    /// Returns the sequences that its filter no longer claims.
+    fn remove(&mut self, shape: Shape, claim: &Claim) -> Range<u64> {
         let hash = self.hash(shape, &claim.filter);
         let claims = &mut self.claims[usize::from(claim.is_backlog)];
         decrement(claims, (hash, claim.from));
@@ -173,19 +263,11 @@ impl Claims {
         {
             self.further_backlogs.insert(hash, further - 1);
         }
-        let filter = summarized(shape, &claim.filter);
         let lowest = self.lowest(hash);
         if lowest.is_none() {
             decrement(&mut self.shapes, shape);
         }
-        if claim.is_routed {
-            self.interest.remove(&filter);
-        }
-        let seqs = seq_of(claim.from)..lowest.map_or(u64::MAX, seq_of);
-        if !seqs.is_empty() {
-            let filter = Some(filter);
-            self.releases.push_back(Release { filter, seqs });
-        }
+        seq_of(claim.from)..lowest.map_or(u64::MAX, seq_of)
     }
 
     pub fn pin(&mut self, seq: u64) {
@@ -196,10 +278,12 @@ impl Claims {
         if !decrement(&mut self.pins, seq) {
             return;
         }
-        match self.releases.back_mut() {
-            Some(Release { filter: None, seqs }) if seqs.end == seq => seqs.end += 1,
-            _ => self.releases.push_back(Release {
-                filter: None,
+        match self.releases.queue.back_mut() {
+            Some(Release { filters, seqs }) if filters.is_empty() && seqs.end == seq => {
+                seqs.end += 1;
+            }
+            _ => self.releases.push(Release {
+                filters: Vec::new(),
                 seqs: seq..seq + 1,
             }),
         }

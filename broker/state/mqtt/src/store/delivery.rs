@@ -12,6 +12,9 @@ use crate::session::{Outcome, QoS};
 
 /// No further delivery is begun while so many bytes are in flight to a device.
 const WINDOW_BYTES: usize = 4 << 20;
+/// What each subscription identifier of a flight counts towards that, beyond the first. Every note repeats all flights, so
+/// this keeps the notes small.
+const IDENTIFIER_WINDOW_BYTES: usize = 64;
 /// A round stops delivering when its pushes have so many bytes,
 const DELIVERY_BYTES: usize = 2 * ROUND_BYTES;
 /// or when it has read so many.
@@ -77,6 +80,14 @@ enum Cause {
 
 fn packet_id(number: u64) -> u16 {
     (number.saturating_sub(1) % PACKET_IDS + 1) as u16
+}
+
+impl Entry {
+    /// What it takes of [`WINDOW_BYTES`] while it is in flight.
+    #[inline]
+    pub(super) fn window_bytes(&self) -> usize {
+        self.size as usize + IDENTIFIER_WINDOW_BYTES * self.identifiers.len().saturating_sub(1)
+    }
 }
 
 impl Loaded {
@@ -154,7 +165,7 @@ impl Store {
         let Flight { number, entry, .. } = loaded.session.progress.flights.remove(index)?;
         loaded.excluded_flights.remove(&number);
         loaded.stalled.remove(&number);
-        loaded.flight_bytes -= entry.size as usize;
+        loaded.flight_bytes -= entry.window_bytes();
         loaded.waited_ms = 0;
         self.changes.note(loaded);
         self.ready.insert(key);
@@ -320,7 +331,7 @@ impl Store {
         }
         progress.sent = progress.sent.saturating_add(1);
         loaded.pushed = progress.sent;
-        loaded.flight_bytes += entry.size as usize;
+        loaded.flight_bytes += entry.window_bytes();
         progress.flights.push_back(Flight {
             number: progress.sent,
             entry,

@@ -115,6 +115,10 @@ impl Index {
 
     pub fn add(&mut self, key: Key, new: &Footprint) {
         new.claims.iter().for_each(|claim| self.claims.add(claim));
+        self.add_without_claims(key, new);
+    }
+
+    fn add_without_claims(&mut self, key: Key, new: &Footprint) {
         new.pins.iter().for_each(|seq| self.claims.pin(*seq));
         self.deadlines.extend(new.deadline_ms.map(|at| (at, key)));
         self.absences.extend(new.absent_ms.map(|at| (at, key)));
@@ -135,10 +139,8 @@ impl Index {
             self.denials.remove(&(at, key));
         }
         // Add first, so that only what the new footprint lacks is released.
-        self.add(key, new);
-        for claim in old.claims {
-            self.claims.remove(claim);
-        }
+        self.add_without_claims(key, new);
+        self.claims.replace(&old.claims, &new.claims);
         old.pins.iter().for_each(|seq| self.claims.unpin(*seq));
         self.sessions -= old.sessions;
         self.subscriptions -= old.subscriptions;

@@ -132,7 +132,7 @@ impl Loaded {
         let mut loaded = Box::new(Loaded {
             key,
             unread: Some(session.progress.cursor),
-            flight_bytes: flights.map(|it| it.entry.size as usize).sum(),
+            flight_bytes: flights.map(|it| it.entry.window_bytes()).sum(),
             group: session.members.map(|_| Box::default()),
             session,
             ..Loaded::default()

@@ -220,7 +220,7 @@ impl Store {
             }
         }
         subject::work::add(present.len());
-        self.steps += present.len() / 16;
+        self.steps += present.len() / 16 + self.index.claims.lookup_steps();
         present.sort_by_key(|(key, ..)| *key);
         present.dedup_by(|(key, next, _), (kept_key, kept, _)| {
             if key == kept_key {

@@ -5,7 +5,7 @@ use std::ops::Range;
 use ahash::AHashSet;
 
 use super::Store;
-use super::claims::Release;
+use super::claims::{Release, Releases};
 use super::index::Footprint;
 use super::loaded::{Loaded, MALFORMED};
 use super::log::{Log, SESSIONS, prefixed};
@@ -83,7 +83,7 @@ impl Store {
         let Some(rebuild) = &mut self.rebuild else {
             return;
         };
-        self.index.claims.releases.clear();
+        self.index.claims.releases = Releases::default();
         let filters = [prefixed(SESSIONS, b"*")];
         let mut remaining = READ_RECORDS;
         while remaining > 0 {
@@ -113,8 +113,8 @@ impl Store {
         self.rebuild = None;
         self.index.claims.interest.complete();
         // The last leader may not have removed all that it released.
-        self.index.claims.releases.push_back(Release {
-            filter: None,
+        self.index.claims.releases.push(Release {
+            filters: Vec::new(),
             seqs: 1..u64::MAX,
         });
         self.confirm_postponed();

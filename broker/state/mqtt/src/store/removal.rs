@@ -54,7 +54,7 @@ impl Store {
         let max_bytes = self.writer.bytes + self.round_bytes() / 2;
         while self.steps < max_steps
             && self.writer.bytes < max_bytes
-            && let Some(mut release) = self.index.claims.releases.pop_front()
+            && let Some(mut release) = self.index.claims.releases.pop()
         {
             self.examine(log, &mut release, max_bytes);
             if release.seqs.is_empty() {
@@ -62,10 +62,12 @@ impl Store {
             }
             match release.seqs.start > self.writer.applied_seq {
                 true => unfinished.push(release),
-                false => self.index.claims.releases.push_back(release),
+                false => self.index.claims.releases.push(release),
             }
         }
-        self.index.claims.releases.extend(unfinished);
+        for release in unfinished {
+            self.index.claims.releases.push(release);
+        }
     }
 
     /// Removes what it can of the first records of a release, and leaves the others in it.
@@ -76,25 +78,28 @@ impl Store {
         if applied.is_empty() {
             return;
         }
-        let filters = match &release.filter {
-            Some(filter) => Vec::from_iter(matching(MESSAGES, filter)),
-            None => vec![b">".to_vec()],
+        let filters = match release.filters.as_slice() {
+            [] => vec![b">".to_vec()],
+            filters => Vec::from_iter(filters.iter().flat_map(|it| matching(MESSAGES, it))),
         };
         let found = log.subjects(&filters, applied.clone(), TURN_RECORDS);
-        self.steps += READ_STEPS + found.len();
+        self.steps += READ_STEPS + filters.len() + found.len();
+        let max_steps = self.steps + ROUND_STEPS;
         subject::work::add(found.len());
         let claims = &self.index.claims;
         let mut last: Option<(&[u8], Option<u64>)> = None;
         for (seq, subject) in &found {
-            if self.writer.bytes >= max_bytes {
+            if self.writer.bytes >= max_bytes || self.steps >= max_steps {
                 return;
             }
             seqs.start = seq + 1;
             let is_needed = match subject.strip_prefix(MESSAGES.as_bytes()) {
                 Some(subject) => {
                     last.take_if(|(known, _)| *known != subject);
-                    let (_, first) =
-                        last.get_or_insert_with(|| (subject, claims.first_claimed(subject)));
+                    let (_, first) = last.get_or_insert_with(|| {
+                        self.steps += claims.lookup_steps();
+                        (subject, claims.first_claimed(subject))
+                    });
                     first.is_some_and(|first| first <= *seq)
                 }
                 None => subject != IMPORTED,

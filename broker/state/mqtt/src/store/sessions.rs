@@ -13,8 +13,8 @@ use crate::topic;
 
 /// Sessions are evicted once the share has been full at so many ticks in a row. So what was released is removed first.
 pub(super) const EVICTION_TICKS: u64 = 2;
-/// No more sessions expire or are evicted while so many releases wait.
-const MAX_RELEASES: usize = 100_000;
+/// No more sessions expire or are evicted while so many releases and released filters wait.
+const MAX_RELEASES: usize = 200_000;
 
 /// How a connection has ended.
 #[derive(Clone, Copy, PartialEq)]
@@ -84,7 +84,7 @@ impl Store {
         }
         let was_evicted = self.tombstones.take(key, &mut self.writer);
         // An edge that sends no login would stop at the push, and a peer has no use for it.
-        let is_told = connect.login.is_some_and(|it| !it.is_peer);
+        let is_notified = connect.login.is_some_and(|it| !it.is_peer);
         let will = connect.will.as_ref();
         let status = Status {
             owner: Some(Owner {
@@ -97,7 +97,7 @@ impl Store {
             attached: self.writer.end(),
             expiry_seconds: connect.expiry_seconds,
             will: will.map(|will| (will.delay_seconds, pack(&will.message))),
-            follows_eviction: was_evicted && is_told && !is_present,
+            follows_eviction: was_evicted && is_notified && !is_present,
             ..Status::default()
         };
         self.changes.bytes += will.map_or(0, |will| will.message.size());
@@ -259,7 +259,7 @@ impl Store {
 
     /// Handles the sessions whose time has come, in half of a round.
     pub(super) fn expire(&mut self, log: &dyn Log) {
-        while !self.is_round_filled(2) && self.index.claims.releases.len() < MAX_RELEASES {
+        while !self.is_round_filled(2) && self.index.claims.releases.size() < MAX_RELEASES {
             if let Some(key) = self.orphans.pop_front() {
                 self.detach_orphan(log, key);
             } else if let Some(key) = self.next_expired() {

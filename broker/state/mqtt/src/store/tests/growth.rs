@@ -127,3 +127,31 @@ fn single_subscribes_do_not_each_rewrite_their_session() {
         count
     );
 }
+
+#[test]
+fn a_backlog_that_many_shapes_match_costs_their_sum_and_not_their_product() {
+    const LEVELS: usize = 8;
+    const FILTERS: usize = 1 << LEVELS;
+    const MESSAGES: usize = 200;
+    let filter = |stars: usize| {
+        let levels = (0..LEVELS).map(|level| ["a", "*"][(stars >> level) & 1]);
+        Vec::from_iter(levels).join(".")
+    };
+    let mut world = World::new(Limits::default());
+    let device = world.device("away");
+    for stars in 0..FILTERS {
+        world.send(device, subscription(&filter(stars), QoS::AtLeastOnce));
+    }
+    world.disconnect(device, false);
+    let writer = world.device("writer");
+    let payloads = Vec::from_iter((0..MESSAGES).map(|it| it.to_string()));
+    for payload in &payloads {
+        world.publish(writer, message(&filter(0), payload));
+    }
+    let steps = work::measure(|| {
+        let device = world.device("away");
+        assert_eq!(world.drain(device), payloads);
+        assert_eq!(world.stored_messages(), 0);
+    });
+    assert!(steps < 20 * (FILTERS + MESSAGES) as u64, "{steps}");
+}
