@@ -886,6 +886,14 @@ spec:
                         type: string
                       limits:
                         properties:
+                          maxAbsence:
+                            maxLength: 64
+                            pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                            type: string
+                          maxBacklogBytes:
+                            minimum: 0.0
+                            pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                            x-kubernetes-int-or-string: true
                           maxQueuedBytes:
                             minimum: 0.0
                             pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
@@ -3837,20 +3845,38 @@ spec:
                         pattern: ^[-_A-Za-z0-9]+$
                         type: string
                       limits:
-                        description: Limits on sessions, queues and retained messages. They apply to each account separately.
+                        description: Limits on sessions and their backlogs. They apply to each account separately.
                         properties:
+                          maxAbsence:
+                            description: |-
+                              While `maxBacklogBytes` is reached, sessions that have been disconnected for longer than this end, and their backlogs
+                              are deleted. It needs brokers of 0.5.0 or later. Default: 30d.
+                            maxLength: 64
+                            pattern: ^(0|([0-9]+(\.[0-9]+)?(ns|us|µs|ms|s|m|h|d))+)$
+                            type: string
+                          maxBacklogBytes:
+                            description: |-
+                              Storage of an account's session store at which publishes that would add to a backlog are refused. It needs brokers
+                              of 0.5.0 or later. Default: half of the file storage that the account may use.
+                            minimum: 0.0
+                            pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
+                            x-kubernetes-int-or-string: true
                           maxQueuedBytes:
-                            description: 'Maximum size of the messages queued or in flight for one session. Default: 64Mi.'
+                            description: |-
+                              Maximum size of the messages queued or in flight for one session. It applies only below feature level 6. Default:
+                              64Mi.
                             minimum: 0.0
                             pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                             x-kubernetes-int-or-string: true
                           maxQueuedMessages:
-                            description: 'Maximum number of messages queued or in flight for one session. Default: 100000.'
+                            description: |-
+                              Maximum number of messages queued or in flight for one session. It applies only below feature level 6. Default:
+                              100000.
                             maximum: 4294967295.0
                             minimum: 1.0
                             type: integer
                           maxRetainedMessages:
-                            description: 'Maximum number of retained messages. Default: 100000.'
+                            description: 'Maximum number of retained messages. It applies only below feature level 6. Default: 100000.'
                             maximum: 4294967295.0
                             minimum: 1.0
                             type: integer
@@ -3860,14 +3886,14 @@ spec:
                             minimum: 1.0
                             type: integer
                           maxSessions:
-                            description: 'Maximum number of sessions, connected or not. Default: 1000000.'
+                            description: 'Maximum number of sessions, connected or not. Default: 10000000.'
                             maximum: 4294967295.0
                             minimum: 1.0
                             type: integer
                           maxStateBytes:
                             description: |-
-                              Maximum memory for an account's sessions, queued and retained messages, on the broker that leads its stream.
-                              Allow for it in `resources`. Default: 512Mi.
+                              Maximum memory for an account's sessions and subscriptions. Below feature level 6, queued and retained messages count
+                              too. Allow for it in `resources`. Default: 512Mi.
                             minimum: 0.0
                             pattern: ^[0-9]+(\.[0-9]+)?(k|M|G|T|P|E|Ki|Mi|Gi|Ti|Pi|Ei)?$
                             x-kubernetes-int-or-string: true
@@ -3892,8 +3918,8 @@ spec:
                         type: boolean
                       streamReplicas:
                         description: |-
-                          Replicas of each account's stream `$MQTT_state`, applied when it is created. Default: 3, or the number of brokers
-                          if that is lower.
+                          Replicas of each account's stream `$MQTT_state`. An existing stream gains replicas, but loses none. Default: 3, or the
+                          number of brokers if that is lower.
                         maximum: 5.0
                         minimum: 1.0
                         type: integer
@@ -3971,8 +3997,8 @@ spec:
                           rule: '!has(self.managed) || !self.managed || !has(self.verify) || !self.verify'
                       waitForStreams:
                         description: |-
-                          Send PUBACK and PUBREC only when the stream that captures the message has committed it.
-                          Default: `status.mqttWaitsByDefault`.
+                          Makes brokers before 0.5.0 send PUBACK and PUBREC only when the stream that captures the message has committed it.
+                          Later brokers always do. Default: `status.mqttWaitsByDefault`.
                         type: boolean
                     type: object
                     x-kubernetes-validations:

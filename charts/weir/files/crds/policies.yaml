@@ -104,6 +104,8 @@ spec:
               denyPurge:
                 default: false
                 type: boolean
+              leases:
+                type: boolean
               name:
                 maxLength: 255
                 minLength: 1
@@ -244,6 +246,8 @@ spec:
                   rule: '!has(self.priorityMode) || has(self.priorities)'
                 - message: 'give each of scheduling.priorities a weight, or none of them with priorityMode: strict'
                   rule: '!has(self.priorities) || self.priorities.all(p, has(p.weight) != (has(self.priorityMode) && self.priorityMode.lowerAscii() == ''strict''))'
+              staleReads:
+                type: boolean
               streams:
                 maxLength: 255
                 minLength: 1
@@ -258,8 +262,8 @@ spec:
               rule: (self.accountRef.name == oldSelf.accountRef.name && (!has(self.accountRef.__namespace__) || !has(oldSelf.accountRef.__namespace__) || self.accountRef.__namespace__ == oldSelf.accountRef.__namespace__))
             - message: deadLetter, retry and scheduling are settings of consumers; set consumers, such as '*'
               rule: has(self.consumers) || (!has(self.deadLetter) && !has(self.retry) && !has(self.scheduling))
-            - message: rateLimits, acceptDeadLettersFrom, archive and denyPurge are settings of streams; move them to a Policy without consumers
-              rule: '!has(self.consumers) || (!has(self.rateLimits) && !has(self.acceptDeadLettersFrom) && !has(self.archive) && !self.denyPurge)'
+            - message: rateLimits, acceptDeadLettersFrom, archive, leases, staleReads and denyPurge are settings of streams; move them to a Policy without consumers
+              rule: '!has(self.consumers) || (!has(self.rateLimits) && !has(self.acceptDeadLettersFrom) && !has(self.archive) && !has(self.leases) && !has(self.staleReads) && !self.denyPurge)'
           status:
             default:
               observedGeneration: -1
@@ -449,6 +453,11 @@ spec:
                 default: false
                 description: 'For streams: refuse to purge them, until the policy is changed or deleted.'
                 type: boolean
+              leases:
+                description: |-
+                  For buckets: if true, let a write without a TTL inherit that of the value it replaces, and let a touch extend it.
+                  A bucket needs a history of 1 and per-key TTLs. Default: each bucket's own setting.
+                type: boolean
               name:
                 description: 'Name of the policy on the server. Immutable. Default: `metadata.name`.'
                 maxLength: 255
@@ -625,6 +634,11 @@ spec:
                   rule: '!has(self.priorityMode) || has(self.priorities)'
                 - message: 'give each of scheduling.priorities a weight, or none of them with priorityMode: strict'
                   rule: '!has(self.priorities) || self.priorities.all(p, has(p.weight) != (has(self.priorityMode) && self.priorityMode.lowerAscii() == ''strict''))'
+              staleReads:
+                description: |-
+                  For streams: if true, let each replica answer direct gets without asking the leader. Answers may then miss
+                  acknowledged writes. Default: each stream's own setting.
+                type: boolean
               streams:
                 description: |-
                   Name on the server of the streams, in which `*` matches any characters. Buckets are `KV_name`, object stores
@@ -642,8 +656,8 @@ spec:
               rule: (self.accountRef.name == oldSelf.accountRef.name && (!has(self.accountRef.__namespace__) || !has(oldSelf.accountRef.__namespace__) || self.accountRef.__namespace__ == oldSelf.accountRef.__namespace__))
             - message: deadLetter, retry and scheduling are settings of consumers; set consumers, such as '*'
               rule: has(self.consumers) || (!has(self.deadLetter) && !has(self.retry) && !has(self.scheduling))
-            - message: rateLimits, acceptDeadLettersFrom, archive and denyPurge are settings of streams; move them to a Policy without consumers
-              rule: '!has(self.consumers) || (!has(self.rateLimits) && !has(self.acceptDeadLettersFrom) && !has(self.archive) && !self.denyPurge)'
+            - message: rateLimits, acceptDeadLettersFrom, archive, leases, staleReads and denyPurge are settings of streams; move them to a Policy without consumers
+              rule: '!has(self.consumers) || (!has(self.rateLimits) && !has(self.acceptDeadLettersFrom) && !has(self.archive) && !has(self.leases) && !has(self.staleReads) && !self.denyPurge)'
           status:
             default:
               observedGeneration: -1
