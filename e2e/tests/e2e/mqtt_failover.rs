@@ -402,9 +402,9 @@ async fn expect_refusal_of(subject: &str, record: &'static str, logged: &str) {
     // The legacy store writes nothing to an empty stream.
     setup.set_jetstream_options(LEGACY);
     let broker = Broker::start(setup).await;
-    // Clients cannot publish to the store's subjects, but a stream can be told to store under them.
+    // Clients cannot publish to the store's subjects, but an ordinary stream can be told to store under them.
     let config = Config {
-        subjects: vec!["$MQTT.state".into(), "future".into()],
+        subjects: vec!["future".into()],
         subject_transform: Some(SubjectTransform {
             source: "future".into(),
             destination: subject.into(),
@@ -415,6 +415,13 @@ async fn expect_refusal_of(subject: &str, record: &'static str, logged: &str) {
     e2e::create_stream(&context, &config).await;
     let stored = context.publish("future", record.into()).await.unwrap();
     stored.await.unwrap();
+    // With this subject, the stream becomes a session store.
+    let config = Config {
+        subjects: vec!["$MQTT.state".into()],
+        subject_transform: None,
+        ..config
+    };
+    context.update_stream(&config).await.unwrap();
 
     let mut setup = broker.kill().await;
     setup.extra = format!("mqtt {{ listen: \"127.0.0.1:{port}\", js_api_timeout: 100ms }}");
