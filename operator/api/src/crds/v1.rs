@@ -20,9 +20,15 @@ const NAMED_ITEMS: [&str; 5] = [
     "sidecars",
     "initContainers",
 ];
+/// Sentences that Kubernetes' own types repeat in every selector. The Cluster has no space for them.
+const REDUNDANT_SENTENCES: [&str; 2] = [
+    " This array is replaced during a strategic merge patch.",
+    r#" A single {key,value} in the matchLabels map is equivalent to an element of matchExpressions, whose key field is "key", the operator is "In", and the values array contains only "value"."#,
+];
 
 pub(super) fn schema(kind: &str, mut root: JSONSchemaProps) -> JSONSchemaProps {
     super::visit(&mut root, prefer_pascal_case);
+    super::visit(&mut root, shorten_description);
     for (path, rule, message) in rules(kind) {
         let rule = ValidationRule {
             rule,
@@ -127,6 +133,14 @@ fn respellings(schema: &JSONSchemaProps) -> Vec<(String, String)> {
     pairs
         .filter(|(old, new)| old != new && values.contains(&new.as_str()))
         .collect()
+}
+
+fn shorten_description(schema: &mut JSONSchemaProps) {
+    if let Some(text) = &mut schema.description {
+        for sentence in REDUNDANT_SENTENCES {
+            *text = text.replace(sentence, "");
+        }
+    }
 }
 
 fn prefer_pascal_case(schema: &mut JSONSchemaProps) {
