@@ -318,11 +318,15 @@ impl Outbound {
             // Grow in small steps. The queues of one subject's subscribers fill together, so doubling them all for one
             // message would cause an eviction.
             let small = (self.capacity / 16).clamp(FIRST_CHUNK_BYTES, CHUNK_BYTES);
-            Some(Vec::with_capacity(size.max(small)))
+            let capacity = self.fitted_capacity(small, size).unwrap_or(small);
+            Some(Vec::with_capacity(size.max(capacity)))
         } else if self.chunks.tail.len() + size > CHUNK_BYTES {
             // There is a backlog, so the next chunk will be filled too: it starts at its full size,
             // where growing it would copy what is in it again and again.
-            Some(take_chunk(size.max(CHUNK_BYTES)))
+            Some(match self.fitted_capacity(CHUNK_BYTES, size) {
+                Some(capacity) => Vec::with_capacity(capacity),
+                None => take_chunk(size.max(CHUNK_BYTES)),
+            })
         } else {
             None
         };
@@ -345,6 +349,14 @@ impl Outbound {
                 .reserve_exact(capacity - self.chunks.tail.len());
         }
         self.grow(self.chunks.tail.capacity() - charged, size);
+    }
+
+    /// A smaller capacity for a link's next chunk, if messages of `size` would leave more than an eighth of `capacity`
+    /// unused. That part is charged too, and would make the link drop replies or close for a burst that fits in memory.
+    fn fitted_capacity(&self, capacity: usize, size: usize) -> Option<usize> {
+        let unused = capacity.checked_rem(size)?;
+        (self.takes_turns() && size < capacity && unused > capacity / 8)
+            .then_some(capacity - unused)
     }
 
     /// Records an allocation for `incoming` more bytes.
