@@ -4,7 +4,7 @@ use subject::Sublist;
 
 use super::Store;
 use super::claims::Claim;
-use super::loaded::ENCODED_ITEM_BYTES;
+use super::loaded::{ENCODED_ITEM_BYTES, Loaded};
 use super::log::{Log, RETAINED, matching};
 use super::record::{Key, Scan, Subscription, group_key, seq_of};
 use crate::session::{Filter, Outcome, RetainHandling, SubscriptionOptions};
@@ -42,6 +42,14 @@ impl Routes {
             }
         }
     }
+}
+
+/// Each note repeats all subscriptions that are noted, so noting up to the square root gives the least writing.
+fn may_note_subscription(loaded: &Loaded) -> bool {
+    let count = loaded.session.subscriptions.len();
+    !loaded.is_unsaved
+        && count >= MANY_SUBSCRIPTIONS
+        && loaded.session.progress.subscribed.len() < count.isqrt()
 }
 
 impl Store {
@@ -91,14 +99,8 @@ impl Store {
         if old.is_none() {
             loaded.text_bytes += filter.size();
         }
-        let count = loaded.session.subscriptions.len();
-        let noted = &mut loaded.session.progress.subscribed;
-        // Each note repeats all that are noted, so the square root gives the least writing.
-        let is_noted = old.is_none()
-            && !loaded.is_unsaved
-            && count >= MANY_SUBSCRIPTIONS
-            && noted.len() < count.isqrt();
-        if is_noted {
+        if old.is_none() && may_note_subscription(loaded) {
+            let noted = &mut loaded.session.progress.subscribed;
             noted.insert(filter.clone(), subscription);
             self.changes.note(loaded);
         } else if old != Some(subscription) {
@@ -141,7 +143,7 @@ impl Store {
             loaded.footprint.claims.push(claim);
         }
         self.routes.set(key, &filter, options, true);
-        let scans = &mut loaded.session.progress.scans;
+        let scans = &loaded.session.progress.scans;
         let is_scanned = match retained {
             RetainHandling::Never => false,
             _ if old.is_none() => true,
@@ -150,25 +152,30 @@ impl Store {
                 scans.len() < MAX_REPEATED_SCANS || scans.iter().all(|it| it.filter != filter)
             }
         };
-        // Most filters match no retained message.
-        let applied_seq = self.writer.applied_seq;
-        let may_match = || {
-            let filters = Vec::from_iter(matching(RETAINED, &filter.subject));
-            self.retained_seq > applied_seq
-                || !log.subjects(&filters, 1..applied_seq + 1, 1).is_empty()
-        };
         self.steps += 1;
-        if is_scanned && may_match() {
-            scans.push_back(Scan {
+        if is_scanned {
+            let scan = Scan {
                 filter,
                 options,
                 from_seq: 1,
                 until_seq: seq_of(end),
-            });
+            };
+            self.add_scan(log, key, scan);
+        }
+        Outcome::Done
+    }
+
+    /// Queues the retained messages of a subscription, unless its filter matches none, as most do not.
+    fn add_scan(&mut self, log: &dyn Log, key: Key, scan: Scan) {
+        let applied_seq = self.writer.applied_seq;
+        let filters = Vec::from_iter(matching(RETAINED, &scan.filter.subject));
+        let may_match = self.retained_seq > applied_seq
+            || !log.subjects(&filters, 1..applied_seq + 1, 1).is_empty();
+        if may_match && let Some(loaded) = self.sessions.get_mut(&key) {
+            loaded.session.progress.scans.push_back(scan);
             self.changes.note(loaded);
             self.ready.insert(key);
         }
-        Outcome::Done
     }
 
     /// Gives up the subscription's messages that cannot be sent now.
