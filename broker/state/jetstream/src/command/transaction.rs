@@ -88,7 +88,7 @@ impl Transaction {
     }
 
     /// The subjects and payloads that it stores.
-    pub(crate) fn puts(&self) -> impl Iterator<Item = (&Bytes, &Bytes)> {
+    pub fn puts(&self) -> impl Iterator<Item = (&Bytes, &Bytes)> {
         self.writes.iter().filter_map(|write| match write {
             Write::Put {
                 subject, payload, ..

@@ -148,6 +148,7 @@ fn message_count(action: &Action) -> Option<usize> {
         | Action::FastBatch { messages, .. }
         | Action::AtomicBatch { messages, .. } => Some(messages.len()),
         Action::Copy(copied) => Some(copied.messages.len()),
+        Action::Transact(transaction) => Some(transaction.puts().count()),
         _ => None,
     }
 }
