@@ -128,7 +128,9 @@ impl Store {
         }
         let mut audience = self.audience(message, publication.publisher);
         self.check(log, &publication, message.size(), &audience)?;
-        let owned = publication.packed.is_none().then(|| pack(message));
+        let is_used =
+            audience.needs_record || !audience.present.is_empty() || publication.is_retained();
+        let owned = (is_used && publication.packed.is_none()).then(|| pack(message));
         let lifetime_ms = message.expiry_seconds.map(|it| u64::from(it) * 1000);
         let stored = Stored {
             publisher: publication.publisher,

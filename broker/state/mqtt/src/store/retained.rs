@@ -32,11 +32,13 @@ impl Store {
     ) {
         let message = publication.message;
         let is_certain = publication.is_admitted && message.qos > QoS::AtMostOnce;
-        if self.set_retained(log, message, stored, is_certain).is_err() || publication.is_local {
+        let Ok(packed) = self.set_retained(log, message, stored, is_certain) else {
+            return;
+        };
+        if publication.is_local {
             return;
         }
-        let update = RetainedUpdate(Bytes::copy_from_slice(stored.packed));
-        self.round.retained.push(update);
+        self.round.retained.push(RetainedUpdate(packed));
         // Other domains have other users.
         let headers = wire::headers::without(message.headers, |name| name == SOURCE.as_bytes());
         let subject = forwarded_subject(message.subject);
@@ -60,13 +62,16 @@ impl Store {
         }
     }
 
+    /// Returns the packed message, as a part of its record.
     fn set_retained(
         &mut self,
         log: &dyn Log,
         message: &Message<&[u8]>,
         stored: &Stored<'_>,
         is_certain: bool,
-    ) -> Result<(), Refused> {
+    ) -> Result<Bytes, Refused> {
+        let record = Bytes::from(encode(stored));
+        let packed = record.slice(record.len() - stored.packed.len()..);
         let subject = prefixed(RETAINED, message.subject);
         let next_seq = self.writer.next_seq();
         if message.payload.is_empty() {
@@ -81,10 +86,10 @@ impl Store {
                 }
             }
             let ttl = ttl_seconds(stored.expires_ms, self.now_ms);
-            self.writer.put(subject, encode(stored), true, ttl);
+            self.writer.put(subject, record, true, ttl);
         }
         self.retained_seq = next_seq;
-        Ok(())
+        Ok(packed)
     }
 
     /// Retains a message of another domain. Its subscribers here get another copy.
@@ -109,7 +114,7 @@ impl Store {
             expires_ms: lifetime_ms.map(|ms| self.now_ms + ms),
             packed: &pack(message),
         };
-        self.set_retained(log, message, &stored, false)
+        self.set_retained(log, message, &stored, false).map(drop)
     }
 
     /// Takes a message that a peer publishes on a [`forwarded_subject`].

@@ -145,16 +145,17 @@ impl Writer {
     pub fn put(
         &mut self,
         subject: impl Into<Bytes>,
-        payload: Vec<u8>,
+        payload: impl Into<Bytes>,
         replaces: bool,
         ttl_seconds: Option<u32>,
     ) -> u64 {
         self.close_run();
         let subject = subject.into();
+        let payload = payload.into();
         self.bytes += RECORD_OVERHEAD_BYTES + subject.len() + payload.len();
         self.commit.changes.push(Change::Put {
             subject,
-            payload: payload.into(),
+            payload,
             replaces,
             ttl_seconds,
         });
