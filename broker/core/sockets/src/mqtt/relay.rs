@@ -453,6 +453,11 @@ impl Task {
                 _ = ticks.tick() => true,
                 () = self.relay.has_work.notified() => false,
             };
+            // Tokio runs a woken task next. Without the yield, each ready connection would get a frame and a round of its own.
+            let has_unsent = self.relay.state.lock().link.has_unsent();
+            if has_unsent {
+                task_cpu::yield_now().await;
+            }
             let now_ms = self.relay.now_ms();
             let (frames, misses_store) = {
                 let state = &mut *self.relay.state.lock();
