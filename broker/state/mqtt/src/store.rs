@@ -189,6 +189,8 @@ pub struct Store {
     /// This round repeats a delivery. An edge reads a frame's outcomes before its pushes, so with more input a PUBREL could
     /// overtake that PUBLISH, which the device would then take for a new message.
     has_repeats: bool,
+    /// This round has input whose sender waits for it. That is any input but the end of a delivery.
+    is_awaited: bool,
     /// A tick is due at the end of this round.
     is_tick_due: bool,
 }
@@ -244,6 +246,7 @@ impl Store {
             steps: 0,
             is_begun: true,
             has_repeats: false,
+            is_awaited: false,
             is_tick_due: false,
         };
         store.recover(log, noted);
@@ -284,8 +287,16 @@ impl Store {
 
     /// Whether a round without input would do something.
     pub fn has_work(&self) -> bool {
-        self.is_begun
-            || self.is_tick_due
+        self.is_begun || self.has_due_work()
+    }
+
+    /// Whether the open round may wait a moment for more input. It has only ended deliveries, and has nothing to send.
+    pub fn may_wait(&self) -> bool {
+        !self.is_awaited && self.output_bytes == 0 && !self.is_round_full() && !self.has_due_work()
+    }
+
+    fn has_due_work(&self) -> bool {
+        self.is_tick_due
             || !self.ready.is_empty()
             || self.rebuild.is_some()
             || self.notes.renewal.is_some()
@@ -332,6 +343,7 @@ impl Store {
         while !self.is_round_full()
             && let Some(input) = inputs.pop_front()
         {
+            self.is_awaited |= !matches!(input, Input::Frame { .. });
             match input {
                 Input::Frame {
                     ref frame,
@@ -379,6 +391,7 @@ impl Store {
         self.round.commit = self.writer.take();
         self.is_begun = false;
         self.has_repeats = false;
+        self.is_awaited = false;
         self.output_bytes = 0;
         self.steps = 0;
         std::mem::take(&mut self.round)

@@ -182,11 +182,13 @@ impl Store {
             return true;
         };
         let Some(mut progress) = self.take_progress(log, &head, is_remote) else {
+            self.is_awaited = true;
             return true;
         };
         self.restore_superseded_wills(head.edge);
         self.set_access(log, head.edge, access);
         let before = progress.applied;
+        self.is_awaited |= head.is_probe || head.first != before;
         let mut number = head.first;
         let mut is_finished = true;
         // The op that carries a login may have been applied in an earlier round than its connect.
@@ -204,6 +206,7 @@ impl Store {
                 if let Op::Request(connection, Request::Connect(connect)) = &mut op {
                     connect.login = login.filter(|it| it.0 == *connection).map(|it| it.1);
                 }
+                self.is_awaited |= !matches!(op, Op::Request(_, Request::Settle(_)));
                 progress.applied += 1;
                 let received = Received {
                     edge: head.edge,

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use replicas::env::Env;
 use replicas::replica::Replica;
 use replicas::tasks::Tasks;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::failure::Failure;
 use super::inbox::Inbox;
@@ -21,6 +22,8 @@ use super::registry::DeletionRequest;
 use super::resources::{self, now_ms};
 
 const TICK: Duration = Duration::from_millis(TICK_MS);
+/// The longest that a round with nothing but acknowledgements waits for other input to share its commit with.
+const MAX_WAIT: Duration = Duration::from_millis(5);
 
 /// A part of a client ID, and where to send the survey of the sessions that match it.
 pub(super) type SurveyRequest = (String, oneshot::Sender<Survey>);
@@ -51,6 +54,8 @@ pub(super) struct Rounds {
     /// For the next round.
     deletion: Option<DeletionRequest>,
     next_tick: Instant,
+    /// Ends a round's wait. Rounds share it until it expires, because setting a timer can wake another thread.
+    wait: Pin<Box<Sleep>>,
 }
 
 impl Rounds {
@@ -77,6 +82,7 @@ impl Rounds {
             requests,
             deletion: None,
             next_tick: Instant::now() + TICK,
+            wait: Box::pin(sleep_until(Instant::now())),
         })
     }
 
@@ -99,6 +105,8 @@ impl Rounds {
         rounds: &mpsc::Sender<Result<Computed, Failure>>,
     ) -> Result<Infallible, Failure> {
         loop {
+            self.update_store();
+            self.collect().await;
             let (sent, congested) = oneshot::channel();
             let computed = self.finish(sent)?;
             let waits_for_commit = !computed.round.commit.changes.is_empty();
@@ -147,8 +155,7 @@ impl Rounds {
             }
             // Yield, because the tasks that commit the round may be queued behind this one.
             task_cpu::yield_now().await;
-            self.take_inputs();
-            (self.store).prepare(&self.log, &mut self.inputs, now_ms(&self.replica));
+            self.apply_inputs();
             if !self.inputs.is_empty() {
                 break;
             }
@@ -156,9 +163,8 @@ impl Rounds {
         std::future::pending().await
     }
 
-    /// Ends the round. The last one must have been applied.
-    fn finish(&mut self, sent: oneshot::Sender<Vec<u64>>) -> Result<Computed, Failure> {
-        self.take_inputs();
+    /// Tells the store of a due tick and of its limits. The last round must have been applied.
+    fn update_store(&mut self) {
         if Instant::now() >= self.next_tick {
             self.next_tick = Instant::now() + TICK;
             self.store.tick();
@@ -166,6 +172,30 @@ impl Rounds {
         let limits = resources::limits(&self.env, &self.replica);
         let available = resources::available(&self.env, &self.replica, &limits);
         self.store.set_limits(limits, available);
+    }
+
+    /// Adds input to the round until it may wait no longer.
+    async fn collect(&mut self) {
+        self.apply_inputs();
+        if self.deletion.is_some() || !self.store.may_wait() {
+            return;
+        }
+        let now = Instant::now();
+        if self.wait.deadline() <= now {
+            self.wait.as_mut().reset(now + MAX_WAIT);
+        }
+        while self.store.may_wait() {
+            tokio::select! {
+                biased;
+                () = self.wait.as_mut() => return,
+                () = self.inbox.filled() => {}
+            }
+            self.apply_inputs();
+        }
+    }
+
+    /// Ends the round. The last one must have been applied.
+    fn finish(&mut self, sent: oneshot::Sender<Vec<u64>>) -> Result<Computed, Failure> {
         let deletion = (self.deletion.take())
             .map(|(client_id, reply)| (reply, self.store.delete(&self.log, &client_id)));
         let round = (self.store).run(&self.log, &mut self.inputs, now_ms(&self.replica));
@@ -184,9 +214,10 @@ impl Rounds {
         })
     }
 
-    fn take_inputs(&mut self) {
+    fn apply_inputs(&mut self) {
         if self.inputs.is_empty() {
             self.store.count_refused(self.inbox.take(&mut self.inputs));
         }
+        (self.store).prepare(&self.log, &mut self.inputs, now_ms(&self.replica));
     }
 }

@@ -44,6 +44,40 @@ fn a_session_resumes_elsewhere_within_its_new_window() {
 }
 
 #[test]
+fn a_round_waits_only_while_it_has_nothing_but_acknowledgements() {
+    let may_wait = |world: &mut World| {
+        world.flush_links();
+        (world.store).prepare(&world.log, &mut world.inputs, world.now_ms);
+        world.store.may_wait()
+    };
+    let mut world = World::new(Limits::default());
+    let reader = world.device("reader");
+    let writer = world.device("writer");
+    world.subscribe(reader, "a", AtLeastOnce);
+    for payload in ["1", "2", "3", "4", "5"] {
+        world.publish(writer, message("a", payload));
+    }
+    let window = world.deliveries(reader);
+    world.send(reader, Request::Settle(window[0].packet_id));
+    assert!(!may_wait(&mut world), "the fifth message can be sent");
+    assert_eq!(world.deliveries(reader).len(), 1);
+
+    let interruptions: [&dyn Fn(&mut World); 3] = [
+        &|world| world.send(writer, Request::Release(1)),
+        &|world| world.links[0].probe(),
+        &|world| world.store.tick(),
+    ];
+    for (delivery, interrupt) in window[1..].iter().zip(interruptions) {
+        world.send(reader, Request::Settle(delivery.packet_id));
+        assert!(may_wait(&mut world));
+        interrupt(&mut world);
+        assert!(!may_wait(&mut world));
+        world.settle();
+    }
+    world.check_recovery();
+}
+
+#[test]
 fn a_listing_is_bounded_and_begins_with_the_longest_queue() {
     let mut world = World::new(Limits::default());
     for number in 0..300 {
