@@ -8,8 +8,8 @@ use jetstream::command::{Action, Transaction, Write};
 use jetstream::stream::Answer;
 use mqtt::store::{Change, Commit};
 use replicas::env::Env;
-use replicas::replica::Replica;
 use replicas::replica::proposals::Waiter;
+use replicas::replica::{Propose, Replica};
 use tokio::sync::oneshot;
 
 use super::failure::Failure;
@@ -53,8 +53,8 @@ impl Writer<'_> {
         loop {
             let (sender, decision) = oneshot::channel();
             let waiter = Some(Waiter::Request(None, sender));
-            match (self.replica).propose_as(self.role_count, Group::propose, action.clone(), waiter)
-            {
+            let propose: Propose = Group::propose_and_rest;
+            match (self.replica).propose_as(self.role_count, propose, action.clone(), waiter) {
                 Ok(()) => {
                     return match decision.await {
                         Ok(Ok(Ok(Answer::Published { seq }))) => Ok(seq),
