@@ -4,8 +4,12 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::Command;
 
+use e2e::mqtt::Version::V311;
+use e2e::mqtt::{Connect, Message};
 use e2e::upgrade::files;
-use e2e::{Broker, Setup, create_stream, stream_config, until};
+use e2e::{Broker, Setup, create_stream, free_port, stream_config, until};
+
+use crate::mqtt_replicas::resume;
 
 const STREAMS: [&str; 2] = ["A", "B"];
 /// Of each stream. Together they fill more than a WAL segment.
@@ -70,4 +74,34 @@ async fn they_survive_a_kill_a_copy_and_the_deletion_of_another_stream() {
         assert_complete(&broker, "A").await;
         broker.kill().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_queue_of_an_mqtt_session_borrows_them_and_survives_a_restart() {
+    // Each has 20 kB, which is too little to be borrowed outside a stretch.
+    let payloads = Vec::from_iter((0..MESSAGES).map(|seq| format!("<{seq:03}>").repeat(4_000)));
+    let dir = tempfile::tempdir().unwrap();
+    let port = free_port();
+    let mut setup = Setup::alone("solo", dir.path());
+    setup.extra += &format!("mqtt {{ listen: '127.0.0.1:{port}' }}\n");
+    let broker = Broker::start(setup).await;
+    let (mut reader, _) = resume(Connect::new(V311, "reader"), port).await;
+    reader.subscribe("a", 1).await;
+    reader.disconnect().await;
+    let (mut writer, _) = resume(Connect::new(V311, "writer"), port).await;
+    for payload in &payloads {
+        let message = Message::new("a", payload, 1);
+        assert_eq!(writer.publish(message).await, 0);
+    }
+    let setup = broker.stop().await;
+    let logs = files(&setup.store_dir, ".wal");
+    let has_link = (logs.iter()).any(|path| path.iter().any(|part| part == "streams"));
+    assert!(has_link, "the payloads were copied");
+
+    let broker = Broker::start(setup).await;
+    let (mut reader, _) = resume(Connect::new(V311, "reader"), port).await;
+    for (seq, payload) in payloads.iter().enumerate() {
+        assert!(reader.receive().await.text() == payload, "{seq}");
+    }
+    broker.kill().await;
 }

@@ -21,7 +21,7 @@ fn setups(files: &TempDir) -> (Vec<Setup>, Vec<u16>) {
 }
 
 /// Also returns whether the session was present.
-async fn resume(connect: Connect, port: u16) -> (Client, bool) {
+pub(crate) async fn resume(connect: Connect, port: u16) -> (Client, bool) {
     let connect = connect.persistent();
     until("the broker takes the device", async || {
         match connect.try_open(port).await {
