@@ -32,7 +32,12 @@ pub fn definitions() -> Vec<CustomResourceDefinition> {
 
 /// The definition of one kind.
 pub fn definition(kind: Kind) -> CustomResourceDefinition {
-    adapted(match kind {
+    adapted(generated(kind))
+}
+
+/// The definition as the type of a kind generates it, with one version.
+pub(crate) fn generated(kind: Kind) -> CustomResourceDefinition {
+    match kind {
         Kind::Account => Account::crd(),
         Kind::User => User::crd(),
         Kind::Policy => Policy::crd(),
@@ -40,7 +45,7 @@ pub fn definition(kind: Kind) -> CustomResourceDefinition {
         Kind::KVBucket => KVBucket::crd(),
         Kind::ObjectStore => ObjectStore::crd(),
         Kind::Consumer => Consumer::crd(),
-    })
+    }
 }
 
 /// The text of the file that holds a definition.
@@ -59,7 +64,7 @@ pub fn file_name(definition: &CustomResourceDefinition) -> String {
     format!("{}.yaml", definition.spec.names.plural)
 }
 
-/// The schema of `v1` in a definition.
+/// The schema of a definition's last version, which is `v1`.
 pub(crate) fn schema(mut definition: CustomResourceDefinition) -> Value {
     let version = definition.spec.versions.pop();
     let schema = version.and_then(|version| version.schema?.open_api_v3_schema);

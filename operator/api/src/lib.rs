@@ -34,6 +34,7 @@ mod rate_limits;
 mod reason;
 mod reference;
 mod resource;
+mod rules;
 pub mod settings_policy;
 mod spelling;
 pub mod status;

@@ -188,53 +188,6 @@ impl Resource {
         let annotations = self.metadata().annotations.as_ref()?;
         annotations.get(key).map(String::as_str)
     }
-
-    /// Checks the rules of the kind as an API server does, against the resource it replaces too.
-    /// The texts say what to do instead.
-    pub fn check_rules(&self, old: Option<&Resource>) -> Vec<RuleFailure> {
-        let checked = match (self, old) {
-            (Resource::Account(new), Some(Resource::Account(old))) => new.validate_cel_update(old),
-            (Resource::User(new), Some(Resource::User(old))) => new.validate_cel_update(old),
-            (Resource::Policy(new), Some(Resource::Policy(old))) => new.validate_cel_update(old),
-            (Resource::Stream(new), Some(Resource::Stream(old))) => new.validate_cel_update(old),
-            (Resource::KVBucket(new), Some(Resource::KVBucket(old))) => {
-                new.validate_cel_update(old)
-            }
-            (Resource::ObjectStore(new), Some(Resource::ObjectStore(old))) => {
-                new.validate_cel_update(old)
-            }
-            (Resource::Consumer(new), Some(Resource::Consumer(old))) => {
-                new.validate_cel_update(old)
-            }
-            (Resource::Account(new), _) => new.validate_cel(),
-            (Resource::User(new), _) => new.validate_cel(),
-            (Resource::Policy(new), _) => new.validate_cel(),
-            (Resource::Stream(new), _) => new.validate_cel(),
-            (Resource::KVBucket(new), _) => new.validate_cel(),
-            (Resource::ObjectStore(new), _) => new.validate_cel(),
-            (Resource::Consumer(new), _) => new.validate_cel(),
-        };
-        let Err(errors) = checked else {
-            return Vec::new();
-        };
-        errors
-            .into_vec()
-            .into_iter()
-            .map(|error| RuleFailure {
-                field: error.field_path,
-                message: error.message,
-            })
-            .collect()
-    }
-}
-
-/// A rule that a resource breaks.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RuleFailure {
-    /// Such as `spec.discard`.
-    pub field: String,
-    /// What is wrong and what to do instead.
-    pub message: String,
 }
 
 fn namespace_of(metadata: &ObjectMeta) -> String {
