@@ -5,15 +5,16 @@
 //! a message to one that is yet to be replaced.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use client::joint;
 use client::progress::say;
 use client::snapshot::{self, Merge, Upload};
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use serde_json::Value;
 
+use super::batches::BatchLimits;
 use super::live::{GOT_MESSAGES, is_used};
 use super::plan::Step;
 use super::{Restore, mqtt, uploads};
@@ -92,16 +93,40 @@ impl<'a> Restore<'a> {
         steps: &[&'s Step<'a>],
         adapt: &impl Fn(&mut Value),
     ) -> Result<Vec<Staged<'s, 'a>>> {
-        let mut all = Vec::new();
-        for &step in steps {
-            let staged = self.stage(id, step, adapt).await;
-            all.push(staged.with_context(|| step.context())?);
-        }
+        let mut all = self.stage_all(id, steps, adapt).await?;
         self.save_arrivals(&mut all).await?;
         let limit = FROZEN_MAX + FROZEN_PER_STREAM * all.len() as u32;
         let frozen = tokio::time::timeout(limit, self.freeze_all(id, &mut all, adapt)).await;
         frozen
             .with_context(|| format!("the live streams would be frozen for over {limit:?}"))??;
+        Ok(all)
+    }
+
+    /// Stages small streams concurrently. The result is in the order of `steps`.
+    async fn stage_all<'s>(
+        &self,
+        id: u32,
+        steps: &[&'s Step<'a>],
+        adapt: &impl Fn(&mut Value),
+    ) -> Result<Vec<Staged<'s, 'a>>> {
+        let sizes = Vec::from_iter(steps.iter().map(|step| stored_bytes(step)));
+        let mut limits = BatchLimits::default();
+        let mut all = Vec::new();
+        while all.len() < steps.len() {
+            let first = all.len();
+            let end = first + limits.count(&sizes[first..]);
+            let began = Instant::now();
+            let mut stagings = Vec::new();
+            for &step in &steps[first..end] {
+                stagings.push(self.stage(id, step, adapt));
+            }
+            // A failure cancels no other staging, or that one could appear after the restore's streams are discarded.
+            let outcomes = join_all(stagings).await;
+            limits = BatchLimits::after(&sizes[first..end], began.elapsed());
+            for (step, staged) in steps[first..end].iter().zip(outcomes) {
+                all.push(staged.with_context(|| step.context())?);
+            }
+        }
         Ok(all)
     }
 
@@ -195,6 +220,11 @@ impl<'a> Restore<'a> {
         let saved = self.safety.stream(step.account, &step.stream.name)?;
         Some(saved.last_seq)
     }
+}
+
+/// The size of a stream in the repository, which is about that of its transfer.
+fn stored_bytes(step: &Step<'_>) -> u64 {
+    step.stream.objects().map(|object| object.bytes).sum()
 }
 
 /// Freezes the live stream, if there is one. Unless it was approved for replacement or is merged, it must be empty.
