@@ -188,7 +188,9 @@ impl Safety {
                     &label,
                     format_args!("{count} messages read for backup {id}"),
                 );
-                manifest.streams.retain(|stream| stream.label() != label);
+                manifest
+                    .streams
+                    .retain(|it| it.name != *name || it.account != account.name);
                 manifest.streams.push(stream);
             }
         }
