@@ -26,6 +26,10 @@ const MANIFESTS: &str = "backups";
 const DATA: &str = "data";
 /// Objects that are uploaded or downloaded at once. With the segment size, this bounds memory.
 const TRANSFERS_MAX: usize = 3;
+/// An object up to this size needs little memory, and its upload mostly waits for the storage.
+const SMALL_OBJECT_BYTES: usize = 64 * 1024;
+/// The limit on running uploads when a small one begins.
+const SMALL_UPLOADS_MAX: usize = 16;
 
 #[derive(Clone)]
 pub struct Repository {
@@ -380,7 +384,11 @@ impl Uploads {
     }
 
     pub async fn add(&mut self, content: Bytes) -> Result<Object> {
-        self.wait_until(TRANSFERS_MAX - 1).await?;
+        let uploads_max = match content.len() <= SMALL_OBJECT_BYTES {
+            true => SMALL_UPLOADS_MAX,
+            false => TRANSFERS_MAX,
+        };
+        self.wait_until(uploads_max - 1).await?;
         self.count += 1;
         let name = format!("{DATA}/{}/{:08}", self.id, self.count);
         let content: Bytes = match &self.repository.cipher {
@@ -419,5 +427,30 @@ impl Uploads {
             outcome??;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_small_objects_are_uploaded_beyond_the_limit_on_transfers() {
+        let directory = tempfile::tempdir().unwrap();
+        let options = cloud_storage::Options::new(format!("file://{}", directory.path().display()));
+        let repository = Repository::open(&options, None).unwrap();
+        let mut uploads = Uploads::begin(&repository, "id", "", "").await.unwrap();
+        for (bytes, expected) in [
+            (SMALL_OBJECT_BYTES, SMALL_UPLOADS_MAX),
+            (SMALL_OBJECT_BYTES + 1, TRANSFERS_MAX),
+        ] {
+            for _ in 0..=expected {
+                uploads.add(vec![0_u8; bytes].into()).await.unwrap();
+            }
+            assert_eq!(uploads.running.len(), expected);
+        }
+        uploads.wait_until(0).await.unwrap();
+        let written = repository.sizes().await.unwrap();
+        assert_eq!(written.len() as u64, uploads.count);
     }
 }
