@@ -9,7 +9,7 @@ use budget::Backoff;
 use clap::Args;
 use reconcile::{
     Broker, Caller, Directory, Entry, Environment, Outcome, OwnerId, Reconciler, Report,
-    ResourceSet, Roots, Servers,
+    RequestError, ResourceSet, Roots, Servers,
 };
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
@@ -175,8 +175,14 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
 /// Waits until all brokers respond. A new broker that is queried alone would know none of the existing accounts.
 async fn until_routed(connections: &dyn Broker, system: &Caller, brokers: u16) {
     let routed = async {
-        let ping = || connections.gather(system, "$SYS.REQ.SERVER.PING.IDZ", Vec::new());
-        while brokers > 1 && ping().await.map_or(0, |it| it.len()) < brokers.into() {
+        loop {
+            let ping = connections.gather(system, "$SYS.REQ.SERVER.PING.IDZ", Vec::new());
+            match ping.await {
+                Ok(responses) if responses.len() >= usize::from(brokers) => break,
+                // No broker listens yet. The pool would repeat this error for seconds, without a new attempt.
+                Err(RequestError::NotReachable(_)) => connections.forget(system).await,
+                _ => {}
+            }
             tokio::time::sleep(JOIN_POLL_INTERVAL).await;
         }
     };
