@@ -125,7 +125,7 @@ pub trait Broker: Send + Sync {
         false
     }
 
-    /// Releases the connection of a deleted account.
+    /// Releases the caller's connection, or its last failure to connect. The next request connects again.
     fn forget<'a>(&'a self, caller: &'a Caller) -> BoxFuture<'a, ()>;
 }
 
