@@ -32,6 +32,8 @@ mod tests;
 
 /// A reader that skips at most this much counts as sequential. Copying more costs more than another system call.
 const CACHED_SKIP_BYTES_MAX: u32 = 8 << 10;
+/// Copying a record of this size in vain costs more than a system call.
+const LARGE_RECORD_BYTES: usize = 8 << 10;
 /// The largest skip that still counts as sequential, for reads that wait for the disk.
 const COLD_SKIP_BYTES_MAX: u32 = 64 << 10;
 /// The second slow read in a region of an unframed segment reads all of it, which is one operation of a cloud volume.
@@ -117,7 +119,7 @@ impl Reader {
                 None => {
                     let end =
                         buffers.read_ahead(block.id, &record, skip_bytes_max, &self.cache.chunks);
-                    record.start..end.min(block.data.written).max(record.end)
+                    record.start..read_ahead_end(block, &record, end)
                 }
             },
             record_bytes: record.len(),
@@ -280,6 +282,21 @@ impl Extent {
             None => (self.range.start.into(), vec![0; self.range.len()]),
         }
     }
+}
+
+/// Where a read ends that begins with `record` and may go on to `end_max`. A record that is cut off has to be read again,
+/// so a read of large records ends between two of them if the index is in memory.
+fn read_ahead_end(block: &Block<Segment>, record: &Range<u32>, end_max: u32) -> u32 {
+    let mut end = end_max.min(block.data.written);
+    if record.len() >= LARGE_RECORD_BYTES && end < block.data.written && block.paged().is_none() {
+        let entries = block.entries();
+        let begun = entries.partition_point(|entry| entry.offset <= end);
+        // The downloaded copy of an archived segment has no entries.
+        if let Some(last) = begun.checked_sub(1) {
+            end = entries.at(last).offset;
+        }
+    }
+    end.max(record.end)
 }
 
 fn region_start(offset: u32) -> u32 {

@@ -274,3 +274,42 @@ fn the_limit_on_open_files_can_only_be_lowered() {
         assert_eq!(cache.file_slot().is_some(), limit > 0);
     }
 }
+
+/// A store with this many messages of one size, and the bytes of their records.
+fn with_payloads(fs: &SimFs, count: u64, len: usize) -> (FileStore, u64) {
+    let mut store = FileStore::open(Arc::new(fs.clone()), "/store", Default::default()).unwrap();
+    store.share_cache(Arc::new(ReadCache::new(8 << 20)));
+    for seq in 1..=count {
+        let payload = vec![seq as u8; len];
+        store.append(seq, 0, b"a", b"", &payload).unwrap();
+    }
+    store.checkpoint(b"").unwrap();
+    let size_bytes = store.state().bytes;
+    (store, size_bytes)
+}
+
+/// Reads messages of [`with_payloads`] as a consumer does. Returns the bytes that were read from files.
+fn read_payloads(fs: &SimFs, store: &FileStore, seqs: impl IntoIterator<Item = u64>) -> u64 {
+    let before = fs.counters().bytes_read;
+    for seq in seqs {
+        let mut loaded = Vec::new();
+        let message = loop {
+            match without_waiting(|| store.get(seq)) {
+                Err(Error::Cold(read)) => loaded.push(read.run()),
+                message => break message.unwrap().unwrap(),
+            }
+        };
+        assert!(loaded.len() <= 1);
+        assert_eq!(message.payload, vec![seq as u8; message.payload.len()]);
+    }
+    fs.counters().bytes_read - before
+}
+
+#[test]
+fn a_scan_reads_large_records_once() {
+    for len in [8 << 10, 16 << 10, 100_000, 128 << 10, 300_000] {
+        let fs = SimFs::new(1);
+        let (store, size_bytes) = with_payloads(&fs, 20, len);
+        assert!(read_payloads(&fs, &store, 1..=20) <= size_bytes, "{len}");
+    }
+}
