@@ -112,13 +112,14 @@ impl Reader {
             }
             None => None,
         };
-        let plan = |buffers: &Buffers, skip_bytes_max| Extent {
+        let plan = |buffers: &Buffers, skip_bytes_max: Option<u32>| Extent {
             block_id: block.id,
             range: match frame {
                 Some(frame) => frame.start..frame.start + frame.size_bytes,
                 None => {
-                    let end =
-                        buffers.read_ahead(block.id, &record, skip_bytes_max, &self.cache.chunks);
+                    let end = skip_bytes_max.map_or(record.end, |skip_bytes_max| {
+                        buffers.read_ahead(block.id, &record, skip_bytes_max, &self.cache.chunks)
+                    });
                     record.start..read_ahead_end(block, &record, end)
                 }
             },
@@ -129,10 +130,12 @@ impl Reader {
             is_region: false,
             generation: buffers.generation,
         };
-        let extent = plan(&buffers, CACHED_SKIP_BYTES_MAX);
         let file = buffers.file(block.id);
         // A failed load is repeated with access to the store, so that only a current file is found corrupt.
         let may_wait = may_wait() || buffers.has_failed(block.id, &record);
+        // Gets and filtered consumers often begin where another reader has stopped, and then skip what follows.
+        let reads_ahead = may_wait || is_scan || record.len() < LARGE_RECORD_BYTES;
+        let extent = plan(&buffers, reads_ahead.then_some(CACHED_SKIP_BYTES_MAX));
         drop(buffers);
 
         let segment = || SegmentFile::of(dir, block);
@@ -144,7 +147,7 @@ impl Reader {
             (file, chunk)
         } else {
             let mut buffers = self.buffers.lock();
-            let mut extent = plan(&buffers, COLD_SKIP_BYTES_MAX);
+            let mut extent = plan(&buffers, Some(COLD_SKIP_BYTES_MAX));
             let start = region_start(record.start);
             let region = start
                 ..(start + REGION_BYTES)

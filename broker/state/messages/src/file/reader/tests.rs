@@ -313,3 +313,13 @@ fn a_scan_reads_large_records_once() {
         assert!(read_payloads(&fs, &store, 1..=20) <= size_bytes, "{len}");
     }
 }
+
+#[test]
+fn scattered_reads_of_large_records_read_nothing_else() {
+    let fs = SimFs::new(1);
+    let (store, size_bytes) = with_payloads(&fs, 100, 16 << 10);
+    // This opens the file.
+    read_payloads(&fs, &store, [100]);
+    let seqs = (1..=5).flat_map(|first| (first..=100).step_by(20));
+    assert_eq!(read_payloads(&fs, &store, seqs), size_bytes / 4);
+}
