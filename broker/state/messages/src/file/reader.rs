@@ -23,10 +23,12 @@ use crate::index::Block;
 use buffers::{Buffers, Chunk, Load};
 pub use cache::ReadCache;
 pub(super) use pages::PagePlace;
+use spares::Spares;
 
 mod buffers;
 mod cache;
 mod pages;
+mod spares;
 #[cfg(test)]
 mod tests;
 
@@ -177,7 +179,7 @@ impl Reader {
     }
 
     fn read_cached(&self, file: &dyn File, extent: &Extent) -> Option<Chunk> {
-        let (offset, mut stored) = extent.buffer();
+        let (offset, mut stored) = extent.buffer(&self.cache.spares);
         file.read_cached_at(&mut stored, offset)
             .then(|| self.decode(extent, stored))?
     }
@@ -189,7 +191,7 @@ impl Reader {
         extent: &Extent,
     ) -> io::Result<(Arc<dyn File>, Chunk)> {
         let file = file.map_or_else(open, Ok)?;
-        let (offset, mut stored) = extent.buffer();
+        let (offset, mut stored) = extent.buffer(&self.cache.spares);
         let len = match file.read_at(&mut stored, offset) {
             // The bad sector may be in the read-ahead.
             Err(_) if extent.frame.is_none() && extent.record_bytes < stored.len() => {
@@ -207,14 +209,15 @@ impl Reader {
     }
 
     fn decode(&self, extent: &Extent, stored: Vec<u8>) -> Option<Chunk> {
-        let content = match &extent.frame {
-            Some(frame) => frame.unpack(&stored, self.fs.keys())?,
+        let stored = self.cache.spares.share(stored);
+        let bytes = match &extent.frame {
+            Some(frame) => Bytes::from(frame.unpack(&stored, self.fs.keys())?),
             None => stored,
         };
         Some(Chunk {
             block_id: extent.block_id,
             start: extent.range.start,
-            bytes: content.into(),
+            bytes,
         })
     }
 
@@ -279,10 +282,10 @@ impl Reader {
 
 impl Extent {
     /// The extent's offset in the file, and a buffer for its stored bytes.
-    fn buffer(&self) -> (u64, Vec<u8>) {
+    fn buffer(&self, spares: &Spares) -> (u64, Vec<u8>) {
         match &self.frame {
-            Some(frame) => (frame.at, vec![0; (frame.end() - frame.at) as usize]),
-            None => (self.range.start.into(), vec![0; self.range.len()]),
+            Some(frame) => (frame.at, spares.take((frame.end() - frame.at) as usize)),
+            None => (self.range.start.into(), spares.take(self.range.len())),
         }
     }
 }

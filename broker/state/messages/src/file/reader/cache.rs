@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 
 use super::buffers::{Buffers, ChunkBudget, FileSlot, Key};
+use super::spares::Spares;
 
 /// Segment files that stay open for reading, besides each store's own.
 const SHARED_FILES_MAX: usize = 512;
@@ -27,6 +28,8 @@ pub struct ReadCache {
     files_max: usize,
     /// Read-ahead has a limit of its own, twice as large.
     pub(super) chunks: Arc<ChunkBudget>,
+    /// These have a limit of their own too, a quarter as large.
+    pub(super) spares: Arc<Spares>,
 }
 
 /// The CLOCK eviction queue. A frame that its store has dropped still counts until eviction reaches it.
@@ -58,6 +61,7 @@ impl ReadCache {
             files: FileSlot::default(),
             files_max: SHARED_FILES_MAX,
             chunks: ChunkBudget::new(limit_bytes.saturating_mul(2)),
+            spares: Spares::new(limit_bytes / 4),
         }
     }
 
@@ -88,13 +92,15 @@ impl ReadCache {
     }
 
     /// Keeps the cache within `bytes` as well as its own limit, until the next call. Returns its size, with all read-ahead.
+    /// Spare buffers are freed, but still counted, because readers will soon have as many again.
     pub fn fit_into(&self, bytes: usize) -> usize {
+        let spare_bytes = self.spares.clear();
         let mut clock = self.clock.lock();
         clock.yielded_bytes = self
             .limit_bytes
             .saturating_sub(bytes.max(DEFAULT_LIMIT_BYTES));
         self.evict(&mut clock);
-        clock.size_bytes + self.chunks.used_bytes()
+        clock.size_bytes + self.chunks.used_bytes() + spare_bytes
     }
 
     fn evict(&self, clock: &mut Clock) {
