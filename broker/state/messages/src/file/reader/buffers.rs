@@ -49,6 +49,11 @@ impl ChunkBudget {
         self.used_bytes() + bytes <= self.limit_bytes
     }
 
+    /// Whether something optional fits. It leaves half of the limit to sequential readers.
+    pub(super) fn fits_optional(&self, bytes: usize) -> bool {
+        self.used_bytes() + bytes <= self.limit_bytes / 2
+    }
+
     fn charge(self: &Arc<Self>, chunk: Chunk) -> Charged {
         self.used_bytes.fetch_add(chunk.bytes.len(), Relaxed);
         Charged(chunk, self.clone())
@@ -83,6 +88,8 @@ pub(super) struct Buffers {
     files: BTreeMap<u64, Used<OpenFile>>,
     /// The end of the record that was read last; `None` if there was none since [`Buffers::relax`].
     position: Option<Key>,
+    /// Whether a read has gone back since [`Buffers::relax`], as happens when readers follow each other.
+    has_gone_back: bool,
     /// Whether a page of a table was read since [`Buffers::relax`].
     has_read_pages: bool,
     /// Counts the calls of [`Buffers::forget`]. Data that was read while the count changed may come from a replaced
@@ -140,7 +147,10 @@ fn covers(outer: &Range<u32>, inner: &Range<u32>) -> bool {
 impl Buffers {
     /// Notes that a record is read. True if it directly follows the one before.
     pub(super) fn advance(&mut self, block_id: u64, record: &Range<u32>) -> bool {
-        self.position.replace((block_id, record.end)) == Some((block_id, record.start))
+        let previous = self.position.replace((block_id, record.end));
+        // A read that has waited for the disk is repeated, and ends where it did before.
+        self.has_gone_back |= self.position < previous;
+        previous == Some((block_id, record.start))
     }
 
     pub(super) fn find(&mut self, block_id: u64, record: &Range<u32>) -> Option<Bytes> {
@@ -282,7 +292,7 @@ impl Buffers {
         );
     }
 
-    /// Keeps a chunk, in place of the one that it continues.
+    /// Keeps a chunk, in place of the one that it continues, unless another reader may still need that.
     pub(super) fn keep_chunk(&mut self, chunk: Chunk, budget: &Arc<ChunkBudget>) {
         let is_single = |old: &Charged| old.bytes.len() < CHUNK_SIZE_BYTES_MIN as usize;
         if self
@@ -293,14 +303,16 @@ impl Buffers {
             self.chunks.remove(SINGLE_RECORDS_MAX - 1);
         }
         let mut bytes = chunk.bytes.len();
+        let keeps_passed = self.has_gone_back && budget.fits_optional(bytes);
         self.chunks.truncate(CHUNKS_MAX - 1);
         self.chunks.retain(|old| {
-            let is_continued = old.block_id == chunk.block_id
+            let is_replaced = !keeps_passed
+                && old.block_id == chunk.block_id
                 && (old.start..=old.range().end).contains(&chunk.start);
-            if !is_continued {
+            if !is_replaced {
                 bytes += old.bytes.len();
             }
-            !is_continued && bytes <= CHUNKS_BYTES_MAX
+            !is_replaced && bytes <= CHUNKS_BYTES_MAX
         });
         let fits = budget.fits(chunk.bytes.len());
         if !fits {
@@ -366,6 +378,7 @@ impl Buffers {
     pub(super) fn relax(&mut self) {
         self.files.retain(|_, open| mem::take(&mut open.was_used));
         self.loads.retain(|load| load.strong_count() > 0);
+        self.has_gone_back = false;
         let has_read_pages = mem::take(&mut self.has_read_pages);
         if self.position.take().is_none() {
             self.chunks = VecDeque::new();

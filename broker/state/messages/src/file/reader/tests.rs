@@ -323,3 +323,11 @@ fn scattered_reads_of_large_records_read_nothing_else() {
     let seqs = (1..=5).flat_map(|first| (first..=100).step_by(20));
     assert_eq!(read_payloads(&fs, &store, seqs), size_bytes / 4);
 }
+
+#[test]
+fn consumers_that_follow_each_other_share_their_reads() {
+    let fs = SimFs::new(1);
+    let (store, size_bytes) = with_payloads(&fs, 320, 16 << 10);
+    let runs = (0..20).flat_map(|run| std::iter::repeat_n(run * 16 + 1..=run * 16 + 16, 4));
+    assert!(read_payloads(&fs, &store, runs.flatten()) < size_bytes * 5 / 4);
+}
