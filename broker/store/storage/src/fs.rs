@@ -1,7 +1,7 @@
 //! The file system abstraction: all disk operations of the broker, as two object-safe traits.
 
 use std::borrow::Cow;
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, IoSliceMut};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -128,6 +128,14 @@ pub trait File: Send + Sync {
     /// Fills `buf` without waiting for the device. Returns false if the caller must use [`File::read_at`] instead.
     fn read_cached_at(&self, _buf: &mut [u8], _offset: u64) -> bool {
         false
+    }
+    /// Like [`File::read_cached_at`], for buffers that are filled consecutively.
+    fn read_cached_vectored_at(&self, bufs: &mut [IoSliceMut<'_>], mut offset: u64) -> bool {
+        bufs.iter_mut().all(|buf| {
+            let start = offset;
+            offset += buf.len() as u64;
+            buf.is_empty() || self.read_cached_at(buf, start)
+        })
     }
     /// Writes all of `buf`, extending the file if needed.
     fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()>;

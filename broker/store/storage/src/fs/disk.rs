@@ -140,7 +140,11 @@ impl File for DiskFile {
     }
 
     fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> bool {
-        self.reads.cached(&self.file, buf, offset)
+        self.read_cached_vectored_at(&mut [io::IoSliceMut::new(buf)], offset)
+    }
+
+    fn read_cached_vectored_at(&self, bufs: &mut [io::IoSliceMut<'_>], offset: u64) -> bool {
+        self.reads.cached(&self.file, bufs, offset)
     }
 
     fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {

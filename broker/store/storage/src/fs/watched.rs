@@ -315,6 +315,10 @@ impl File for WatchedFile {
         self.inner.read_cached_at(buf, offset)
     }
 
+    fn read_cached_vectored_at(&self, bufs: &mut [io::IoSliceMut<'_>], offset: u64) -> bool {
+        self.inner.read_cached_vectored_at(bufs, offset)
+    }
+
     fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
         self.watch.run(Access::Write, &self.path, || {
             self.inner.write_all_at(buf, offset)

@@ -1,6 +1,6 @@
 //! Shows a segment with borrowed payloads as the plain file that it would otherwise be.
 
-use std::io;
+use std::io::{self, IoSliceMut};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -10,9 +10,10 @@ use storage::fs::File;
 use super::map::Map;
 use crate::file::read_only::Source;
 
-/// From the page cache, smaller pieces are read together and then copied. A larger one is worth its own system call.
+/// From the page cache, smaller pieces of the segment's own file are read together and then copied. A larger one is worth
+/// its own system call.
 const CACHED_PIECE_BYTES_MAX: usize = 8 << 10;
-/// The same for reads that may wait for the disk.
+/// The same for all files, in reads that may wait for the disk.
 const COLD_PIECE_BYTES_MAX: usize = 32 << 10;
 /// Pieces that are further apart are read separately.
 const GAP_BYTES_MAX: u64 = 4 << 10;
@@ -69,53 +70,101 @@ impl Joined {
         parts
     }
 
-    /// Fills `buf` with few calls of `read`, which gets no file for a link that is newer than this view.
+    /// Fills `buf` with one call of `read` for each run of parts that lie close together. `read` gets no file for a link
+    /// that is newer than this view.
     fn fill<E>(
         &self,
         buf: &mut [u8],
         offset: u64,
-        piece_bytes_max: usize,
-        read: impl Fn(Option<&dyn File>, &mut [u8], u64) -> Result<(), E>,
+        piece_bytes_max: impl Fn(&Part) -> usize,
+        read: impl Fn(Option<&dyn File>, &[Part], &mut [u8]) -> Result<(), E>,
     ) -> Result<(), E> {
         let offsets = (offset..).step_by(STEP_BYTES);
         for (step, offset) in buf.chunks_mut(STEP_BYTES).zip(offsets) {
             let parts = self.parts(offset, step.len());
-            for run in parts.chunk_by(|part, next| part.is_read_with(next, piece_bytes_max)) {
-                let first = &run[0];
-                let file = first
+            for run in parts.chunk_by(|part, next| part.is_read_with(next, piece_bytes_max(part))) {
+                let file = run[0]
                     .link
                     .map_or(Some(&self.own), |link| self.links.get(link));
-                let file = file.map(|file| &**file);
-                let [_, .., last] = run else {
-                    read(file, &mut step[first.in_buffer.clone()], first.offset)?;
-                    continue;
-                };
-                let mut together = vec![0; (last.end() - first.offset) as usize];
-                read(file, &mut together, first.offset)?;
-                for part in run {
-                    let bytes = &together[(part.offset - first.offset) as usize..];
-                    step[part.in_buffer.clone()].copy_from_slice(&bytes[..part.in_buffer.len()]);
-                }
+                read(file.map(|file| &**file), run, step)?;
             }
         }
         Ok(())
     }
 }
 
+/// Reads a run with its gaps, and copies its parts to their places in `step`.
+fn read_and_copy<E>(
+    run: &[Part],
+    step: &mut [u8],
+    read: impl FnOnce(&mut [u8], u64) -> Result<(), E>,
+) -> Result<(), E> {
+    let first = &run[0];
+    let [_, .., last] = run else {
+        return read(&mut step[first.in_buffer.clone()], first.offset);
+    };
+    let mut together = vec![0; (last.end() - first.offset) as usize];
+    read(&mut together, first.offset)?;
+    for part in run {
+        let bytes = &together[(part.offset - first.offset) as usize..];
+        step[part.in_buffer.clone()].copy_from_slice(&bytes[..part.in_buffer.len()]);
+    }
+    Ok(())
+}
+
+/// Reads the parts of a run from the page cache straight to their places in `step`.
+fn read_in_place(file: &dyn File, run: &[Part], step: &mut [u8]) -> bool {
+    let gap_bytes = |pair: &[Part]| (pair[1].offset - pair[0].end()) as usize;
+    let mut skipped = vec![0; run.windows(2).map(gap_bytes).sum()];
+    let mut skipped = &mut skipped[..];
+    let mut bufs = Vec::with_capacity(2 * run.len());
+    let mut rest = step;
+    let mut end_in_buffer = 0;
+    let mut end_in_file = run[0].offset;
+    for part in run {
+        let (gap, after_gap) = skipped.split_at_mut((part.offset - end_in_file) as usize);
+        let (_, from_part) = rest.split_at_mut(part.in_buffer.start - end_in_buffer);
+        let (place, after_part) = from_part.split_at_mut(part.in_buffer.len());
+        bufs.extend([gap, place].map(IoSliceMut::new));
+        skipped = after_gap;
+        rest = after_part;
+        end_in_buffer = part.in_buffer.end;
+        end_in_file = part.end();
+    }
+    // The first part has no gap before it.
+    file.read_cached_vectored_at(&mut bufs[1..], run[0].offset)
+}
+
 impl Source for Joined {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.fill::<io::Error>(buf, offset, COLD_PIECE_BYTES_MAX, |file, part, offset| {
-            let len = file.map_or(Ok(0), |file| file.read_at(part, offset))?;
-            part[len..].fill(0);
-            Ok(())
-        })?;
+        self.fill(
+            buf,
+            offset,
+            |_| COLD_PIECE_BYTES_MAX,
+            |file, run, step| {
+                read_and_copy::<io::Error>(run, step, |part, offset| {
+                    let len = file.map_or(Ok(0), |file| file.read_at(part, offset))?;
+                    part[len..].fill(0);
+                    Ok(())
+                })
+            },
+        )?;
         Ok(buf.len())
     }
 
     fn read_cached_at(&self, buf: &mut [u8], offset: u64) -> bool {
-        let filled = self.fill(buf, offset, CACHED_PIECE_BYTES_MAX, |file, part, offset| {
-            let cached = file.filter(|file| file.read_cached_at(part, offset));
-            cached.map(|_| ()).ok_or(())
+        let piece_bytes_max = |part: &Part| match part.link {
+            Some(_) => usize::MAX,
+            None => CACHED_PIECE_BYTES_MAX,
+        };
+        let filled = self.fill::<()>(buf, offset, piece_bytes_max, |file, run, step| {
+            let file = file.ok_or(())?;
+            match run[0].link {
+                Some(_) => read_in_place(file, run, step).then_some(()).ok_or(()),
+                None => read_and_copy(run, step, |part, offset| {
+                    file.read_cached_at(part, offset).then_some(()).ok_or(())
+                }),
+            }
         });
         filled.is_ok()
     }

@@ -204,6 +204,21 @@ fn large_payloads_are_written_once() {
 }
 
 #[test]
+fn borrowed_payloads_are_read_from_the_page_cache_without_waiting() {
+    for len in [2 << 10, 16 << 10, 20_001] {
+        let mut server = Server::with_default_sizes();
+        (0..200).for_each(|_| server.put(0, len));
+        server.checkpoint(0);
+        // This opens the files.
+        server.stores[0].get(200).unwrap();
+        for seq in 100..200 {
+            let message = crate::without_waiting(|| server.stores[0].get(seq));
+            assert_eq!(message.unwrap().unwrap().payload, payload(0, seq, len));
+        }
+    }
+}
+
+#[test]
 fn payloads_from_2_kib_are_written_once_and_read_with_few_calls() {
     const BYTES: usize = 2 << 20;
     for len in [2 << 10, 4 << 10, 16 << 10, 32 << 10] {

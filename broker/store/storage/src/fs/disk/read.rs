@@ -4,7 +4,7 @@
 //! are also timed, and after a slow one the file counts as uncached until several in a row were fast.
 
 use std::fs::File;
-use std::io;
+use std::io::{self, IoSliceMut};
 use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -32,19 +32,19 @@ impl Default for Reads {
 }
 
 impl Reads {
-    /// Fills `buf`, unless that may wait or fails.
-    pub(super) fn cached(&self, file: &File, buf: &mut [u8], offset: u64) -> bool {
-        let len = buf.len();
+    /// Fills `bufs`, unless that may wait or fails.
+    pub(super) fn cached(&self, file: &File, bufs: &mut [IoSliceMut<'_>], offset: u64) -> bool {
+        let len: usize = bufs.iter().map(|buf| buf.len()).sum();
         let read = || {
             if !self.lacks_nowait.load(Relaxed) {
-                match read_nowait(file, buf, offset) {
+                match read_nowait(file, bufs, offset) {
                     Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL | Errno::PERM) => {
                         self.lacks_nowait.store(true, Relaxed)
                     }
                     read => return read == Ok(len),
                 }
             }
-            file.read_exact_at(buf, offset).is_ok()
+            rustix::io::preadv(file, bufs, offset) == Ok(len)
         };
         self.probation.load(Relaxed) == 0 && self.timed(len, read)
     }
@@ -84,13 +84,13 @@ impl Reads {
 }
 
 #[cfg(target_os = "linux")]
-fn read_nowait(file: &File, buf: &mut [u8], offset: u64) -> Result<usize, Errno> {
+fn read_nowait(file: &File, bufs: &mut [IoSliceMut<'_>], offset: u64) -> Result<usize, Errno> {
     let flags = rustix::io::ReadWriteFlags::NOWAIT;
-    rustix::io::preadv2(file, &mut [io::IoSliceMut::new(buf)], offset, flags)
+    rustix::io::preadv2(file, bufs, offset, flags)
 }
 
 #[cfg(not(target_os = "linux"))]
-fn read_nowait(_: &File, _: &mut [u8], _: u64) -> Result<usize, Errno> {
+fn read_nowait(_: &File, _: &mut [IoSliceMut<'_>], _: u64) -> Result<usize, Errno> {
     Err(Errno::NOSYS)
 }
 
@@ -107,12 +107,32 @@ mod tests {
         file.write_all_at(b"data", 0).unwrap();
         reads.record(4, 2 * FAST_READ);
         for _ in 0..FAST_READS_AFTER_SLOW {
-            assert!(!reads.cached(&file, &mut buf, 0));
+            assert!(!reads.cached(&file, &mut [IoSliceMut::new(&mut buf)], 0));
             reads.record(4, Duration::ZERO);
         }
-        assert!(reads.cached(&file, &mut buf, 0));
+        assert!(reads.cached(&file, &mut [IoSliceMut::new(&mut buf)], 0));
         assert_eq!(&buf, b"data");
-        assert!(!reads.cached(&file, &mut buf, 1), "a short read");
+        assert!(
+            !reads.cached(&file, &mut [IoSliceMut::new(&mut buf)], 1),
+            "a short read"
+        );
+    }
+
+    #[test]
+    fn one_read_fills_several_buffers() {
+        let file = tempfile::tempfile().unwrap();
+        file.write_all_at(b"abcdef", 0).unwrap();
+        let reads = Reads::default();
+        reads.record(0, Duration::ZERO);
+        let mut first = [0; 2];
+        let mut second = [0; 3];
+        let mut bufs = [
+            IoSliceMut::new(&mut first),
+            IoSliceMut::new(&mut []),
+            IoSliceMut::new(&mut second),
+        ];
+        assert!(reads.cached(&file, &mut bufs, 1));
+        assert_eq!((&first, &second), (b"bc", b"def"));
     }
 
     #[test]
