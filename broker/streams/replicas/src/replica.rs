@@ -301,6 +301,11 @@ impl Replica {
         self.log.proposals.lock().len() * jetstream::command::MAX_BATCH_MESSAGES
     }
 
+    /// Whether at least `count` commands with publishes are proposed but not applied.
+    pub(crate) fn has_publish_commands_in_flight(&self, count: usize) -> bool {
+        self.log.proposals.lock().has_publish_commands(count)
+    }
+
     /// Whether the stream is being restored from a backup that is still incomplete.
     pub fn awaits_backup(&self) -> bool {
         self.read(|machine| machine.restoration() != Restoration::Complete)

@@ -39,6 +39,9 @@ const PUBLISH_OVERHEAD_BYTES: usize = 512;
 /// Two publishes of this size are not batched together, because a second command costs less than copying both
 /// into one.
 const LARGE_PUBLISH_BYTES: usize = 96 * 1024;
+/// With fewer publishes and fewer bytes than this, most of a command's cost does not depend on its size.
+const SMALL_BATCH_MESSAGES: usize = 32;
+const SMALL_BATCH_BYTES: usize = 256 * 1024;
 /// Longest time that [`Inbox::settle`] waits.
 pub(crate) const SETTLE_MAX: Duration = Duration::from_secs(2);
 
@@ -295,9 +298,12 @@ impl Inbox {
             let position = queues.publishes.len();
             queues.traces.add(position, follower);
         }
+        let was_small = queues.is_small_batch();
         queues.push(message);
+        // The stream's task may be waiting for a small batch to grow.
+        let has_grown = was_small && !queues.is_small_batch();
         drop(queues);
-        if first {
+        if first || has_grown {
             self.wake.notify_one();
         }
         Ok(())
@@ -462,6 +468,11 @@ impl Inbox {
         self.waiting() == (0, 0)
     }
 
+    /// Whether the waiting publishes are so few that more should share their command.
+    pub(super) fn has_small_batch(&self) -> bool {
+        self.queues.lock().is_small_batch()
+    }
+
     /// Charges a request to the queue if it fits beside the `count` requests already queued. The caller holds the lock.
     fn count_request(&self, count: usize, message: &Incoming<'_>) -> Result<(), Reason> {
         let added = REQUEST_OVERHEAD_BYTES + message.size_with_reply();
@@ -500,6 +511,10 @@ impl Queues {
             .sum()
     }
 
+    fn is_small_batch(&self) -> bool {
+        (1..SMALL_BATCH_MESSAGES).contains(&self.publishes.len()) && self.bytes < SMALL_BATCH_BYTES
+    }
+
     /// Adds a publish to the open batch, or begins a new batch with it.
     fn push(&mut self, message: &Incoming<'_>) {
         let size = message.size_with_reply();
@@ -531,6 +546,20 @@ mod tests {
             payload,
             connection: 0,
             trace: None,
+        }
+    }
+
+    #[test]
+    fn a_batch_wakes_the_leader_when_it_begins_and_when_it_stops_being_small() {
+        for (size_bytes, count) in [(1, SMALL_BATCH_MESSAGES), (SMALL_BATCH_BYTES / 4, 4)] {
+            let inbox = Inbox::new(&Ceilings::default(), &budget::Pool::unlimited().share("A"));
+            let payload = vec![0; size_bytes];
+            for number in 1..=count + 1 {
+                inbox.publish(&incoming(b"a", &payload)).unwrap();
+                let is_woken = inbox.wake.notified().now_or_never().is_some();
+                assert_eq!(is_woken, number == 1 || number == count, "{number}");
+                assert_eq!(inbox.has_small_batch(), number < count, "{number}");
+            }
         }
     }
 

@@ -1,6 +1,12 @@
 //! Takes a stream's publishes from its inbox: in full batches, or in short [turns](crate::turns) while another account
 //! publishes interactively.
+//!
+//! A replicated command costs many times as much as another publish in it. So while earlier commands are in flight, a
+//! small batch is held for a moment, and the publishes that arrive meanwhile join it.
 
+use std::time::Duration;
+
+use consensus::Group;
 use tokio::time::Instant;
 
 use super::inbox::Inbox;
@@ -10,11 +16,17 @@ use crate::turns::{BYTES_PER_MESSAGE, Turns};
 
 /// If at most this many publishes reach an idle stream, their publishers are assumed to wait for each ack.
 const INTERACTIVE_MESSAGES_MAX: usize = 4;
+/// A small batch is held while this many commands are in flight. Up to this many publishers never wait for each other.
+const PIPELINED_COMMANDS: usize = 2;
+/// The longest hold, so that distant replicas or a slow disk do not add a second wait of their own length.
+const HOLD_MAX: Duration = Duration::from_millis(4);
 
 pub(super) struct Intake {
     turns: Turns,
     /// The start of the wait for the next turn, and its deadline.
     wait: Option<(Instant, Instant)>,
+    /// The deadline of the small batch that is being held.
+    held_until: Option<Instant>,
 }
 
 impl Intake {
@@ -22,17 +34,19 @@ impl Intake {
         Intake {
             turns: Turns::of_stream(),
             wait: None,
+            held_until: None,
         }
     }
 
-    /// When the next turn begins, if publishes wait for one. It begins earlier if the previous turn is applied before then.
+    /// When the next turn begins or a hold ends, if publishes wait for that. An applied command may end the wait earlier.
     pub(super) fn next_turn(&self) -> Option<Instant> {
-        self.wait.map(|(_, until)| until)
+        self.wait.map(|(_, until)| until).or(self.held_until)
     }
 
     /// The publishes of the next command, if any may be proposed now.
     pub(super) fn take(&mut self, replica: &Replica, inbox: &Inbox) -> Option<PublishBatch> {
         let (waiting, wait) = (inbox.waiting().0, self.wait.take());
+        let held_until = self.held_until.take();
         if waiting == 0 {
             return None;
         }
@@ -49,7 +63,10 @@ impl Intake {
             return Some(batch);
         }
         if !contention.affects(share.account(), now) {
-            return Some(inbox.take_batch());
+            if !is_idle && inbox.has_small_batch() && has_full_pipeline(replica) {
+                self.held_until = continue_hold(held_until, now);
+            }
+            return self.held_until.is_none().then(|| inbox.take_batch());
         }
         let allowance = self.turns.allowance(now, is_idle);
         self.wait = allowance.err().map(|until| (now, until));
@@ -64,10 +81,20 @@ impl Intake {
     }
 }
 
+/// A single server holds nothing: its commands are cheap, and share an fsync anyway.
+fn has_full_pipeline(replica: &Replica) -> bool {
+    replica.group().is_some_and(Group::is_replicated)
+        && replica.has_publish_commands_in_flight(PIPELINED_COMMANDS)
+}
+
+/// The deadline of a hold that begins or continues now. `None` once it has passed.
+fn continue_hold(held_until: Option<Instant>, now: Instant) -> Option<Instant> {
+    let deadline = held_until.unwrap_or(now + HOLD_MAX);
+    (now < deadline).then_some(deadline)
+}
+
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use jetstream::StreamConfig;
 
     use super::*;
@@ -75,6 +102,15 @@ mod tests {
     use crate::env::Ceilings;
     use crate::testing;
     use crate::turns::TURN_MESSAGES;
+
+    #[test]
+    fn later_rounds_do_not_extend_a_hold() {
+        let start = Instant::now();
+        let deadline = continue_hold(None, start);
+        assert_eq!(deadline, Some(start + HOLD_MAX));
+        assert_eq!(continue_hold(deadline, start + HOLD_MAX / 2), deadline);
+        assert_eq!(continue_hold(deadline, start + HOLD_MAX), None);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn batches_are_short_only_beside_another_accounts_single_publishes() {

@@ -89,6 +89,13 @@ impl Proposals {
         self.waiting.len()
     }
 
+    /// Whether at least `count` commands with publishes are in flight.
+    pub(crate) fn has_publish_commands(&self, count: usize) -> bool {
+        let waiters = self.waiting.values();
+        let publishers = waiters.filter(|it| matches!(it, Waiter::Publishers(..)));
+        publishers.take(count).count() == count
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
