@@ -330,6 +330,9 @@ async fn lead(
     let (mut followed, mut recheck, mut intake) = (0, RECHECK_MIN, Intake::new());
     let mut timer = std::pin::pin!(tokio::time::sleep(RECHECK_MIN));
     loop {
+        if intake.expects_more(&leadership.inbox) {
+            task_cpu::yield_now().await;
+        }
         let woken = leadership.inbox.wake.notified();
         let applied = replica.log.applied.notified();
         let more = round(replica, leadership, &mut intake, outbox);

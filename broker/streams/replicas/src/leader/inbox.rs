@@ -141,6 +141,9 @@ struct Queues {
     unanswered: u64,
     /// When the last batch arrived that was part of a backlog.
     last_backlog: Option<Instant>,
+    /// The connection of the last publish, and whether the publish before it came from another one.
+    last_connection: u64,
+    has_changed_connection: bool,
 }
 
 struct Lengths {
@@ -473,6 +476,12 @@ impl Inbox {
         self.queues.lock().is_small_batch()
     }
 
+    /// Whether a small batch waits, and the last two publishes came from different connections.
+    pub(super) fn has_small_batch_among_publishers(&self) -> bool {
+        let queues = self.queues.lock();
+        queues.has_changed_connection && queues.is_small_batch()
+    }
+
     /// Charges a request to the queue if it fits beside the `count` requests already queued. The caller holds the lock.
     fn count_request(&self, count: usize, message: &Incoming<'_>) -> Result<(), Reason> {
         let added = REQUEST_OVERHEAD_BYTES + message.size_with_reply();
@@ -528,6 +537,8 @@ impl Queues {
         });
         self.bytes += size;
         self.unanswered += u64::from(message.reply.is_none());
+        self.has_changed_connection = self.last_connection != message.connection;
+        self.last_connection = message.connection;
     }
 }
 

@@ -20,6 +20,8 @@ const INTERACTIVE_MESSAGES_MAX: usize = 4;
 const PIPELINED_COMMANDS: usize = 2;
 /// The longest hold, so that distant replicas or a slow disk do not add a second wait of their own length.
 const HOLD_MAX: Duration = Duration::from_millis(4);
+/// If batches are further apart than this, another connection is unlikely to have a publish ready.
+const BUSY_GAP_MAX: Duration = Duration::from_millis(1);
 
 pub(super) struct Intake {
     turns: Turns,
@@ -27,6 +29,8 @@ pub(super) struct Intake {
     wait: Option<(Instant, Instant)>,
     /// The deadline of the small batch that is being held.
     held_until: Option<Instant>,
+    /// When a round last found publishes.
+    busy_at: Option<Instant>,
 }
 
 impl Intake {
@@ -35,12 +39,20 @@ impl Intake {
             turns: Turns::of_stream(),
             wait: None,
             held_until: None,
+            busy_at: None,
         }
     }
 
     /// When the next turn begins or a hold ends, if publishes wait for that. An applied command may end the wait earlier.
     pub(super) fn next_turn(&self) -> Option<Instant> {
         self.wait.map(|(_, until)| until).or(self.held_until)
+    }
+
+    /// Whether other connections are likely to have publishes ready. The stream's task runs right after the connection
+    /// that woke it, so it has to yield for them to be read.
+    pub(super) fn expects_more(&self, inbox: &Inbox) -> bool {
+        inbox.has_small_batch_among_publishers()
+            && self.busy_at.is_some_and(|at| at.elapsed() < BUSY_GAP_MAX)
     }
 
     /// The publishes of the next command, if any may be proposed now.
@@ -51,6 +63,7 @@ impl Intake {
             return None;
         }
         let (now, is_idle) = (Instant::now(), replica.publishes_in_flight() == 0);
+        self.busy_at = Some(now);
         let (contention, share) = (&replica.env.contention, replica.memory_share());
         if let Some((since, _)) = wait {
             share.add_paused(now - since);
@@ -110,6 +123,34 @@ mod tests {
         assert_eq!(deadline, Some(start + HOLD_MAX));
         assert_eq!(continue_hold(deadline, start + HOLD_MAX / 2), deadline);
         assert_eq!(continue_hold(deadline, start + HOLD_MAX), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn more_is_expected_only_while_several_connections_publish_frequently() {
+        let assignment = testing::assignment(StreamConfig::default());
+        let replica = Replica::open(testing::env(), assignment).expect("it opens");
+        let inbox = Inbox::new(&Ceilings::default(), replica.memory_share());
+        let mut intake = Intake::new();
+        let mut expects_more_after = |connection: u64| {
+            let message = Incoming {
+                account: testing::ACCOUNT,
+                subject: b"a",
+                reply: Some(b"r"),
+                headers: b"",
+                payload: b"",
+                connection,
+                trace: None,
+            };
+            inbox.publish(&message).expect("it fits");
+            let expects_more = intake.expects_more(&inbox);
+            assert!(intake.take(&replica, &inbox).is_some());
+            assert!(!intake.expects_more(&inbox));
+            expects_more
+        };
+        let expected = [1, 1, 2, 1, 1].map(&mut expects_more_after);
+        assert_eq!(expected, [false, false, true, true, false]);
+        tokio::time::advance(BUSY_GAP_MAX).await;
+        assert!(!expects_more_after(2));
     }
 
     #[tokio::test(start_paused = true)]
