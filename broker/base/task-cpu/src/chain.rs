@@ -10,7 +10,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -39,8 +39,6 @@ const WOKEN: u8 = 1;
 const RUNNING: u8 = 2;
 
 thread_local! {
-    /// The task that yielded in [`defer_blocking`], until this thread polls a measured task.
-    pub(crate) static LAST_YIELD: Cell<Option<tokio::task::Id>> = const { Cell::new(None) };
     static CURRENT: RefCell<Option<Chain>> = const { RefCell::new(None) };
     /// The queue of the chain that this thread spawned last. It is empty once that chain has started.
     static SPAWNED: RefCell<Weak<Mutex<Queue>>> = const { RefCell::new(Weak::new()) };
@@ -68,27 +66,7 @@ pub fn detach(future: impl Future<Output = ()> + Send + 'static) {
 
 /// Runs `work` after the tasks of this chain. It gets a chain of its own, so that it holds up none of them if it blocks.
 pub fn defer(work: impl FnOnce() + Send + 'static) {
-    spawn_afterwards(Box::pin(async { run(work, Queue::new()) }));
-}
-
-/// Like [`defer`], for work that blocks on purpose if it is passed `true`: the worker then has nothing else to do, and
-/// is not the only one.
-///
-/// Other workers cannot take over a task that has yielded. So this yields too, which resumes those tasks, and checks that
-/// no task has run since.
-pub fn defer_blocking(work: impl FnOnce(bool) + Send + 'static) {
-    if Handle::current().metrics().num_workers() == 1 {
-        return defer(|| work(false));
-    }
-    spawn_afterwards(Box::pin(async {
-        let id = Some(tokio::task::id());
-        LAST_YIELD.set(id);
-        tokio::task::yield_now().await;
-        run(|| work(LAST_YIELD.take() == id), Queue::new());
-    }));
-}
-
-fn spawn_afterwards(task: BoxFuture<'static, ()>) {
+    let task: BoxFuture<'static, ()> = Box::pin(async { run(work, Queue::new()) });
     let mut task = Some(task);
     with_current(|chain| chain.deferred.extend(task.take()));
     drop(task.map(tokio::spawn));

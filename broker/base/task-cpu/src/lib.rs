@@ -94,7 +94,6 @@ impl<F: Future> Future for Measured<F> {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.project();
-        chain::LAST_YIELD.set(None);
         let started = this.meter.count_poll().then(thread_time);
         let poll = this.task.poll(context);
         if let Some(started) = started {

@@ -8,7 +8,7 @@ use crate::workspace::{CRATES, Crate};
 
 /// `task-cpu` wraps tokio's function. The other tasks depend on the WAL anyway.
 const EXCEPTIONS: List<'_> = &[
-    ("task-cpu", "chain.rs yielding.rs"),
+    ("task-cpu", "yielding.rs"),
     ("federation", "transfer/source.rs"),
 ];
 

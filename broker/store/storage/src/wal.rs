@@ -403,12 +403,6 @@ impl Log {
         }
     }
 
-    /// Whether [`Log::write`] would now sync on the thread of a caller that rests.
-    pub fn syncs_quickly(&self) -> bool {
-        self.core.options.sync == SyncPolicy::Always
-            && (self.core.writer.try_lock()).is_some_and(|writer| writer.syncs_quickly())
-    }
-
     /// Reads the entries of `range` in order, stopping before `max_bytes` are passed but never
     /// before the first entry. Every index of the range must be in the log.
     pub fn read(&self, range: Range<u64>, max_bytes: u64) -> Result<Vec<Bytes>, Error> {

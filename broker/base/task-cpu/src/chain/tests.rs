@@ -109,38 +109,3 @@ async fn a_panic_ends_only_its_own_task() {
     assert!(failed.await.is_err_and(|error| error.is_panic()));
     assert_eq!(bystander.await, Ok(7));
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn blocking_work_never_traps_a_task_that_yields() {
-    let bystander = crate::spawn("bystander", async {
-        for _ in 0..2000 {
-            let (resumed, has_resumed) = channel();
-            defer_blocking(move |is_idle| assert!(!is_idle || has_resumed.recv().is_ok()));
-            for _ in 0..3 {
-                tokio::task::yield_now().await;
-            }
-            resumed.send(()).ok();
-        }
-    });
-    // As the broker's watchdog does, in case the other worker sleeps.
-    while !bystander.is_finished() {
-        tokio::spawn(async {}).await.unwrap();
-    }
-    bystander.await.unwrap();
-}
-
-#[test]
-fn an_idle_worker_may_block_unless_it_is_the_only_one() {
-    for workers in [1, 2] {
-        let mut runtime = tokio::runtime::Builder::new_multi_thread();
-        let runtime = runtime.worker_threads(workers).build().unwrap();
-        let (_context, (sender, verdicts)) = (runtime.enter(), channel());
-        // Now and then the other worker takes the task over when it yields.
-        let may_block = (0..100).any(|_| {
-            let sender = sender.clone();
-            defer_blocking(move |is_idle| sender.send(is_idle).unwrap());
-            verdicts.recv().unwrap()
-        });
-        assert_eq!(may_block, workers > 1);
-    }
-}

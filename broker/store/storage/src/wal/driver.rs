@@ -360,7 +360,7 @@ impl Core {
 
 impl Writer {
     /// Whether syncs are fast, and no other appender seems likely to share the next one.
-    pub(super) fn syncs_quickly(&self) -> bool {
+    fn syncs_quickly(&self) -> bool {
         !self.is_crowded && self.unanswered.is_empty() && self.usual_sync <= QUICK_SYNC
     }
 }

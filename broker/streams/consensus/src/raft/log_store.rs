@@ -47,17 +47,12 @@ const ROOM_RETRY: Duration = Duration::from_millis(50);
 /// The retry delay while the WAL writer is behind.
 const BUSY_RETRY: Duration = Duration::from_millis(2);
 
-/// Entries up to this size that come one at a time are assumed to have a client that waits for each.
-const SINGLE_ENTRY_BYTES_MAX: usize = 4096;
-
 /// The log of one group.
 #[derive(Clone)]
 pub(crate) struct LogStore {
     log: Log,
     invariants: Invariants,
     append_bytes_max: u64,
-    /// Whether the last append was one small entry.
-    was_single: bool,
     /// See [`crate::Machine::is_always_synced`].
     pub(super) is_always_synced: bool,
 }
@@ -73,7 +68,6 @@ impl LogStore {
             log,
             invariants,
             append_bytes_max,
-            was_single: false,
             is_always_synced: false,
         };
         if let Some(purged) = store.purged()?
@@ -343,13 +337,8 @@ impl RaftLogStorage<Types> for LogStore {
         })
         .await?;
         // A leader sends the entries first, so that its followers write them at the same time.
-        let is_single = records.len() == 1 && bytes <= SINGLE_ENTRY_BYTES_MAX;
-        let rests = std::mem::replace(&mut self.was_single, is_single) && is_single;
         let log = self.log.clone();
-        match rests && log.syncs_quickly() {
-            true => chain::defer_blocking(move |is_idle| log.write(is_idle)),
-            false => chain::defer(move || log.write(false)),
-        }
+        chain::defer(move || log.write(false));
         chain::before_work(bytes);
         Ok(())
     }
