@@ -301,12 +301,12 @@ impl Inbox {
             let position = queues.publishes.len();
             queues.traces.add(position, follower);
         }
-        let was_small = queues.is_small_batch();
+        let was_holdable = queues.may_hold_batch();
         queues.push(message);
         // The stream's task may be waiting for a small batch to grow.
-        let has_grown = was_small && !queues.is_small_batch();
+        let ends_hold = was_holdable && !queues.may_hold_batch();
         drop(queues);
-        if first || has_grown {
+        if first || ends_hold {
             self.wake.notify_one();
         }
         Ok(())
@@ -471,15 +471,15 @@ impl Inbox {
         self.waiting() == (0, 0)
     }
 
-    /// Whether the waiting publishes are so few that more should share their command.
-    pub(super) fn has_small_batch(&self) -> bool {
-        self.queues.lock().is_small_batch()
+    /// Whether the waiting publishes are so few that more should share their command, and all ask for an ack.
+    pub(super) fn may_hold_batch(&self) -> bool {
+        self.queues.lock().may_hold_batch()
     }
 
-    /// Whether a small batch waits, and the last two publishes came from different connections.
-    pub(super) fn has_small_batch_among_publishers(&self) -> bool {
+    /// Whether a batch may be held, and the last two publishes came from different connections.
+    pub(super) fn may_hold_batch_among_publishers(&self) -> bool {
         let queues = self.queues.lock();
-        queues.has_changed_connection && queues.is_small_batch()
+        queues.has_changed_connection && queues.may_hold_batch()
     }
 
     /// Charges a request to the queue if it fits beside the `count` requests already queued. The caller holds the lock.
@@ -520,8 +520,12 @@ impl Queues {
             .sum()
     }
 
-    fn is_small_batch(&self) -> bool {
-        (1..SMALL_BATCH_MESSAGES).contains(&self.publishes.len()) && self.bytes < SMALL_BATCH_BYTES
+    /// A publish without a reply subject is never held. Its publisher cannot wait for it, so a request that follows it,
+    /// such as a purge, would overtake it.
+    fn may_hold_batch(&self) -> bool {
+        (1..SMALL_BATCH_MESSAGES).contains(&self.publishes.len())
+            && self.bytes < SMALL_BATCH_BYTES
+            && self.publishes.iter().all(|it| it.reply.is_some())
     }
 
     /// Adds a publish to the open batch, or begins a new batch with it.
@@ -569,9 +573,25 @@ mod tests {
                 inbox.publish(&incoming(b"a", &payload)).unwrap();
                 let is_woken = inbox.wake.notified().now_or_never().is_some();
                 assert_eq!(is_woken, number == 1 || number == count, "{number}");
-                assert_eq!(inbox.has_small_batch(), number < count, "{number}");
+                assert_eq!(inbox.may_hold_batch(), number < count, "{number}");
             }
         }
+    }
+
+    #[test]
+    fn a_publish_without_a_reply_subject_ends_a_hold() {
+        let inbox = Inbox::new(&Ceilings::default(), &budget::Pool::unlimited().share("A"));
+        inbox.publish(&incoming(b"a", b"")).unwrap();
+        assert!(inbox.wake.notified().now_or_never().is_some());
+        assert!(inbox.may_hold_batch());
+        let unanswered = Incoming {
+            reply: None,
+            ..incoming(b"a", b"")
+        };
+        inbox.publish(&unanswered).unwrap();
+        assert!(inbox.wake.notified().now_or_never().is_some());
+        inbox.publish(&incoming(b"a", b"")).unwrap();
+        assert!(!inbox.may_hold_batch());
     }
 
     #[test]

@@ -51,7 +51,7 @@ impl Intake {
     /// Whether other connections are likely to have publishes ready. The stream's task runs right after the connection
     /// that woke it, so it has to yield for them to be read.
     pub(super) fn expects_more(&self, inbox: &Inbox) -> bool {
-        inbox.has_small_batch_among_publishers()
+        inbox.may_hold_batch_among_publishers()
             && self.busy_at.is_some_and(|at| at.elapsed() < BUSY_GAP_MAX)
     }
 
@@ -76,7 +76,7 @@ impl Intake {
             return Some(batch);
         }
         if !contention.affects(share.account(), now) {
-            if !is_idle && inbox.has_small_batch() && has_full_pipeline(replica) {
+            if !is_idle && inbox.may_hold_batch() && has_full_pipeline(replica) {
                 self.held_until = continue_hold(held_until, now);
             }
             return self.held_until.is_none().then(|| inbox.take_batch());
