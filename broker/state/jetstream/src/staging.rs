@@ -57,6 +57,8 @@ pub struct Staging {
 #[derive(Debug, Default)]
 struct Batch {
     messages: Vec<Publish>,
+    /// How many of the first messages have a buffer of their own.
+    detached_count: usize,
     bytes: usize,
     /// The batch is abandoned if no message arrives by this time, in nanoseconds since 1970.
     deadline_ns: i64,
@@ -136,6 +138,17 @@ impl Staging {
                 self.remove(&id);
                 refused(error, Some(Abandoned { id, reason }))
             }
+        }
+    }
+
+    /// Copies the messages that have begun to wait since the last call, so that they do not keep their receive buffers
+    /// alive. Call it after accepting the messages that arrived together.
+    pub fn detach(&mut self) {
+        for batch in self.batches.values_mut() {
+            for message in &mut batch.messages[batch.detached_count..] {
+                *message = detached(message);
+            }
+            batch.detached_count = batch.messages.len();
         }
     }
 
@@ -282,6 +295,17 @@ fn mark_committed(message: &mut Publish) {
     message.headers = Bytes::from(headers.build());
 }
 
+/// Copies a message into a buffer of its own.
+fn detached(message: &Publish) -> Publish {
+    let parts = [&message.subject[..], &message.headers, &message.payload];
+    let mut whole = Bytes::from(parts.concat());
+    Publish {
+        subject: whole.split_to(message.subject.len()),
+        headers: whole.split_to(message.headers.len()),
+        payload: whole,
+    }
+}
+
 fn header<'a>(message: &'a Publish, name: &str) -> Option<&'a [u8]> {
     wire::headers::get(&message.headers, name).filter(|value| !value.is_empty())
 }
@@ -322,6 +346,26 @@ mod tests {
                 (error.err_code, abandoned.map(|abandoned| abandoned.reason))
             }
             other => panic!("not refused: {other:?}"),
+        }
+    }
+
+    #[test]
+    fn only_a_message_that_has_to_wait_is_copied() {
+        let mut staging = Staging::default();
+        let sent = [("1", ""), ("2", ""), ("3", "1")].map(|(n, commit)| message("a", n, commit));
+        staging.take(0, sent[0].clone());
+        staging.detach();
+        assert!(sent[0].headers.is_unique());
+        let copy = staging.batches["a"].messages[0].headers.clone();
+        staging.detach();
+        staging.take(0, sent[1].clone());
+        let Outcome::Committed { messages, .. } = staging.take(0, sent[2].clone()) else {
+            panic!("not committed");
+        };
+        assert_eq!(messages, sent);
+        let expected = [&copy, &sent[1].headers, &sent[2].headers];
+        for (stored, headers) in messages.iter().zip(expected) {
+            assert_eq!(stored.headers.as_ptr(), headers.as_ptr());
         }
     }
 

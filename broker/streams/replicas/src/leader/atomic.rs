@@ -112,11 +112,14 @@ impl AtomicBatches {
         }
         let (bounds, messages_max) = (self.open.bounds(), replica.env.batches.messages_max());
         let now_ns = replica.now_ns();
-        let outcome = self
-            .staging
-            .accept(now_ns, &bounds, messages_max, detached(&message));
+        let outcome = self.staging.accept(now_ns, &bounds, messages_max, message);
         self.report();
         outcome
+    }
+
+    /// See [`Staging::detach`].
+    pub(crate) fn detach(&mut self) {
+        self.staging.detach();
     }
 
     fn report(&self) {
@@ -157,16 +160,5 @@ impl AtomicBatches {
         if let Some(followers) = self.followers.remove(id) {
             followers.refuse(reason);
         }
-    }
-}
-
-/// Copies a message, so that staging it does not keep the whole receive buffer alive.
-fn detached(message: &Publish) -> Publish {
-    let parts = [&message.subject[..], &message.headers, &message.payload];
-    let mut whole = Bytes::from(parts.concat());
-    Publish {
-        subject: whole.split_to(message.subject.len()),
-        headers: whole.split_to(message.headers.len()),
-        payload: whole,
     }
 }

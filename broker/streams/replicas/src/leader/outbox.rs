@@ -299,6 +299,7 @@ impl Outbox {
                 self.queue(complete, Some(id));
             }
         }
+        self.atomic.detach();
         self.add_each(each);
         if !out.is_empty() {
             replica.send(&out);
