@@ -148,9 +148,13 @@ impl Local {
             (self.queue.lock().commands).pop_front_if(|it| it.0 == index)?;
         let apply = || machine.apply_batch(&mut vec![(index, command)]);
         *unfinished = self.stop.guard(apply).ok()?.map(|rest| (index, rest));
-        unfinished
-            .is_none()
-            .then(|| self.applied.store(index, Ordering::Release))
+        unfinished.is_none().then(|| self.set_applied(index))
+    }
+
+    /// No other replica will ask for the applied commands, so the log need not cache them.
+    fn set_applied(&self, index: u64) {
+        self.applied.store(index, Ordering::Release);
+        self.log.evict_to(index);
     }
 
     /// Queues a command for the log. Returns whether it is the only unapplied command.
@@ -193,7 +197,7 @@ impl Local {
             let mut unfinished = self.applying.lock().await;
             if let Some((index, rest)) = unfinished.take() {
                 match self.stop.finish_apply(rest).await {
-                    Ok(()) => self.applied.store(index, Ordering::Release),
+                    Ok(()) => self.set_applied(index),
                     Err(_) => return,
                 }
             }
@@ -250,7 +254,7 @@ impl Local {
         let outcome = self.stop.apply(machine, batch).await;
         batch.clear();
         outcome.ok()?;
-        self.applied.store(last, Ordering::Release);
+        self.set_applied(last);
         Some(permits.len() == APPLY_BATCH_MAX)
     }
 

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::GroupId;
 use super::group::Group;
+use super::{GroupId, Log};
 
 /// Charged for every run besides its bytes. It includes the unused capacity of a command's buffer.
 const ENTRY_COST_BYTES: u64 = 256;
@@ -56,6 +56,17 @@ impl Cache {
                 }
             }
             self.runs.pop_front();
+        }
+    }
+}
+
+impl Log {
+    /// Evicts the written entries up to and including `index` from the cache. A later read gets them from the disk.
+    pub fn evict_to(&self, index: u64) {
+        let mut shared = self.core.shared.lock();
+        if let Some(group) = shared.groups.get_mut(&self.group) {
+            let (freed, _) = group.evict_before(index.saturating_add(1));
+            shared.cache.forget(freed);
         }
     }
 }

@@ -530,3 +530,16 @@ fn a_handle_reads_recent_entries_without_the_shared_lock_also_after_a_removal() 
     }
     assert_eq!(wal.stats().cached_bytes, 0);
 }
+
+#[test]
+fn evicted_entries_stay_readable_and_unwritten_ones_stay_cached() {
+    let wal = open(&SimFs::new(1));
+    let log = wal.log(GroupId(1));
+    append(&log, 1, 3, 100);
+    log.evict_to(3);
+    assert_eq!(wal.stats().cached_bytes, 300);
+    commit_all(&wal);
+    log.evict_to(2);
+    assert_eq!(wal.stats().cached_bytes, 100);
+    assert_entries(&log, 1..4, 100);
+}
