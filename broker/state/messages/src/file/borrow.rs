@@ -341,6 +341,7 @@ impl FileRecords {
             .lender
             .as_mut()?
             .locate(message.payload, stretch_bytes)?;
+        let payload_crc = loan.checksum_of(&in_wal);
         if !is_linked {
             let path = self.dir.join(SegmentName::of(block).link_file(link));
             let claim = loan.link(&path).ok()?;
@@ -359,7 +360,7 @@ impl FileRecords {
             in_wal.range(),
         );
         let mut parts = self.tail.parts();
-        parts.push(record::encode_head(message));
+        parts.push(record::encode_head(message, payload_crc));
         for part in parts {
             let len = part.len() as u64;
             self.queue(block, end, part);

@@ -52,12 +52,16 @@ pub(super) fn encode_to(message: NewMessage<'_>, buffer: &mut BytesMut) {
     buffer[..4].copy_from_slice(&crc.to_le_bytes());
 }
 
-/// The record of a message up to its payload.
-pub(super) fn encode_head(message: NewMessage<'_>) -> Bytes {
+/// The record of a message up to its payload. `payload_crc` is the payload's own checksum, if that is known.
+pub(super) fn encode_head(message: NewMessage<'_>, payload_crc: Option<u32>) -> Bytes {
     let (mut buffer, mut crc) = (BytesMut::new(), crc32fast::Hasher::new());
     put_head(message, &mut buffer);
     crc.update(&buffer[4..]);
-    crc.update(message.payload);
+    let len = message.payload.len() as u64;
+    match payload_crc {
+        Some(known) => crc.combine(&crc32fast::Hasher::new_with_initial_len(known, len)),
+        None => crc.update(message.payload),
+    }
     buffer[..4].copy_from_slice(&crc.finalize().to_le_bytes());
     buffer.freeze()
 }
@@ -164,4 +168,25 @@ pub(super) fn decode(mut record: Bytes, seq: u64) -> Option<StoredMessage> {
 
 fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_known_checksum_of_the_payload_gives_the_same_record() {
+        for len in [0, 1, 40_000] {
+            let payload = vec![7; len];
+            let message = NewMessage {
+                seq: 1,
+                time_ns: 2,
+                subject: b"a",
+                headers: b"h",
+                payload: &payload,
+            };
+            let head = encode_head(message, Some(crc32fast::hash(&payload)));
+            assert!(is_intact(&[&head[..], &payload[..]].concat()));
+        }
+    }
 }

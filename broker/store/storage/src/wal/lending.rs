@@ -8,6 +8,8 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::claims::{Claim, LoadRanges};
 use super::extent::Extent;
 use super::record::{self, ALIGN, HEADER_LEN};
@@ -18,6 +20,8 @@ use crate::fs::{File, blocking, read_exact_at};
 
 /// The log gives its segments lengths that are multiples of this.
 const BLOCK_BYTES: u64 = 4096;
+/// For fewer bytes, computing their checksum costs about as much as reading the record's header.
+const DERIVED_CHECKSUM_BYTES_MIN: usize = 32 << 10;
 
 /// Bytes in a segment, which the log keeps until this is dropped.
 pub struct Loan {
@@ -25,6 +29,8 @@ pub struct Loan {
     file: Arc<dyn File>,
     inode: u64,
     extent: Extent,
+    /// The whole entry, if it was cached.
+    entry: Option<Bytes>,
 }
 
 impl Log {
@@ -51,9 +57,11 @@ impl Log {
             file,
             inode: 0,
             extent,
+            entry: cached,
         };
         loan.inode = loan.file.inode().ok()?.number;
-        let is_same = match cached.as_deref().and_then(|entry| entry.get(prefix_len..)) {
+        let entry = loan.entry.as_deref();
+        let is_same = match entry.and_then(|entry| entry.get(prefix_len..)) {
             Some(logged) => std::ptr::eq(logged, suffix) || logged == suffix,
             None => loan.has_checksum_of(suffix)?,
         };
@@ -72,6 +80,26 @@ impl Loan {
     /// Where the bytes are.
     pub fn extent(&self) -> &Extent {
         &self.extent
+    }
+
+    /// The CRC-32 of a part of the lent bytes, derived from the record's checksum. `None` if computing it is cheaper:
+    /// the part must be large, end the entry, and be most of it. It never waits for the disk.
+    pub fn checksum_of(&self, part: &Extent) -> Option<u32> {
+        let len = part.range().len();
+        let entry = self.entry.as_deref()?;
+        let before = &entry[..entry.len().checked_sub(len)?];
+        let is_last = part.range().end == self.extent.range().end;
+        if !is_last || len < DERIVED_CHECKSUM_BYTES_MIN || before.len() > len / 2 {
+            return None;
+        }
+        let mut header = [0; HEADER_LEN];
+        let offset = self.extent.record.start.into();
+        if !self.file.read_cached_at(&mut header, offset) {
+            return None;
+        }
+        let seed = self.core.store.seed(self.extent.segment);
+        let whole = record::decode(seed, &header)?.body_crc;
+        Some(seed.remove_from(whole, before, len))
     }
 
     /// Whether the claim's link is to the loan's file.

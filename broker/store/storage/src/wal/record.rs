@@ -149,6 +149,12 @@ impl Seed {
         hasher.finalize()
     }
 
+    /// The checksum without a seed of the `len` bytes that follow `before`, given [`Seed::checksum`] of both.
+    pub(super) fn remove_from(self, whole: u32, before: &[u8], len: usize) -> u32 {
+        // A seed is applied with an exclusive or, so applying it again removes it.
+        Seed(self.checksum(before)).apply_to(whole, len)
+    }
+
     pub(super) fn checksum(self, bytes: &[u8]) -> u32 {
         let mut hasher = crc32fast::Hasher::new_with_initial(self.0);
         hasher.update(bytes);

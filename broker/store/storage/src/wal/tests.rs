@@ -543,3 +543,27 @@ fn evicted_entries_stay_readable_and_unwritten_ones_stay_cached() {
     assert_eq!(wal.stats().cached_bytes, 100);
     assert_entries(&log, 1..4, 100);
 }
+
+#[test]
+fn a_loan_derives_the_checksum_of_a_large_end_of_its_entry() {
+    let options = Options {
+        segment_size_bytes: 1 << 20,
+        ..Options::new(TestClock::default().now())
+    };
+    let wal = Wal::open(Arc::new(SimFs::new(1)), &dir(), options).unwrap();
+    let log = wal.log(GroupId(1));
+    for (index, len) in (1..).zip([40_000, 65_537, 131_072]) {
+        let bytes = entry(1, index, len);
+        log.append(index, vec![bytes.clone()], ignore).unwrap();
+        commit_all(&wal);
+        let command = &bytes[9..];
+        let loan = log.lend(index, command).unwrap();
+        let end = command.len();
+        let checksum = |within: Range<usize>| loan.checksum_of(&loan.extent().slice(within));
+        for start in [0, 1, 300] {
+            let expected = crc32fast::hash(&command[start..]);
+            assert_eq!(checksum(start..end), Some(expected));
+            assert_eq!(checksum(start..end - 1), None);
+        }
+    }
+}
