@@ -1,6 +1,7 @@
 //! The protocol between the JetStream engines of one cluster, besides Raft.
 
 mod calls;
+mod encoded_info;
 mod forwarded;
 pub mod frame;
 mod hello;
@@ -8,6 +9,7 @@ mod replies;
 pub mod rpc;
 
 pub use calls::PeerCalls;
+pub use encoded_info::EncodedInfo;
 pub use forwarded::{BatchId, Forwarded, ForwardedRequest, PullReport, RequestKey, WaitingPulls};
 pub use hello::{Hello, Lineage};
 pub use replies::{

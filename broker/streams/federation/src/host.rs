@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use consensus::BoxFuture;
 use replicas::meta::allowance::UsageByAccount;
-use serde_json::Value;
+use replicas::peer::EncodedInfo;
 
 /// What the service needs from the server that runs it.
 pub trait Host: Send + Sync {
@@ -18,7 +18,7 @@ pub trait Host: Send + Sync {
         &'a self,
         account: &'a str,
         names: &'a [String],
-    ) -> BoxFuture<'a, Vec<Value>>;
+    ) -> BoxFuture<'a, Vec<EncodedInfo>>;
 
     /// Handles an API request that another cluster has relayed.
     fn take_relayed(&self, request: Bytes);

@@ -10,9 +10,9 @@ use jetstream::config::stored;
 use jetstream::{ApiError, StreamConfig};
 use replicas::meta::allowance::TierUsage;
 use replicas::meta::{PolicyChange, StreamKey};
+use replicas::peer::EncodedInfo;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use super::CALL_TIMEOUT;
 pub use super::rules::json;
@@ -162,7 +162,7 @@ macro_rules! methods {
 methods! {
     Pull => Call::Sync, Difference;
     Claim => Call::Claim, Verdict;
-    Infos => Call::Infos, Vec<Value>;
+    Infos => Call::Infos, Vec<EncodedInfo>;
     Forget => Call::Forget, bool;
     Refresh => |_| Call::Refresh, bool;
     Box<Arrival> => Call::Prepare, Prepared;

@@ -17,7 +17,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
 use super::{
-    AccountReport, BatchId, DeadLetterReceipt, Exclusion, Forwarded, ForwardedRequest,
+    AccountReport, BatchId, DeadLetterReceipt, EncodedInfo, Exclusion, Forwarded, ForwardedRequest,
     GroupReports, ImportPage, ImportTopic, LogEnd, MemoryReport, MessageCopy, PeerCalls,
     PressureReport, RequestKey, Space, WaitingPulls,
 };
@@ -155,7 +155,7 @@ rpcs! {
     "import": ReadImport { topic: ImportTopic, offset: usize } -> Option<ImportPage>;
 
     /// The infos of the account's streams that the callee leads; all of them if `names` is empty.
-    "stream_infos": StreamInfos { account: String, names: Vec<String> } -> Vec<Value>;
+    "stream_infos": StreamInfos { account: String, names: Vec<String> } -> Vec<EncodedInfo>;
     /// The account's usage in the streams that the callee leads.
     "usage": AccountUsage { account: String } -> AccountReport;
     /// Reports every account's usage in the streams that the caller leads.

@@ -337,7 +337,7 @@ impl StreamChanges {
                     .local_stream_infos(&request.account, &request.names),
                 false => rpc::call(&*self.env.peers, node, &request, RANKING_TIMEOUT).await?,
             };
-            Some((node, infos.pop()?))
+            Some((node, infos.pop()?.to_value()))
         };
         let mut answers: FuturesUnordered<_> = stream.holders().map(ask).collect();
         let mut replicas = stream.replicas.clone();

@@ -28,7 +28,7 @@ pub(super) async fn update(
     }
     let names = [config.name.clone()];
     let infos = api.infos.gather_infos(&old.account, &names).await;
-    let Some(mut info) = infos.into_iter().next() else {
+    let Some(mut info) = infos.first().map(|it| it.to_value()) else {
         return ApiError::CLUSTER_NOT_AVAIL.into();
     };
     level::add_server(&mut config.metadata);

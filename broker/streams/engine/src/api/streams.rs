@@ -24,10 +24,9 @@ use jetstream::timestamp::Timestamp;
 use jetstream::{ApiError, StreamConfig, keys, level};
 use replicas::env::Env;
 use replicas::leader::LocalStream;
-use replicas::peer::rpc;
+use replicas::peer::{EncodedInfo, rpc};
 use replicas::replica::{Replica, advisory};
 use serde::Serialize;
-use serde_json::Value;
 
 use super::scratch::Scratch;
 use super::{Handled, Job, Outcome, mqtt_sessions, offline, policies};
@@ -62,7 +61,7 @@ pub(crate) async fn names(meta: &MetaGroup, federation: &Federation, job: &Job) 
 struct List {
     #[serde(flatten)]
     paged: Paged,
-    streams: Vec<Value>,
+    streams: Vec<EncodedInfo>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     missing: Vec<String>,
     /// The streams that are missing from the list because they need a newer release or are in an unreachable cluster,
@@ -103,15 +102,15 @@ impl Infos {
             .reserve(pool, &job.account, 0, needed)
             .await;
         let mut streams = self.gather_everywhere(federation, &job.account, page).await;
-        let found: BTreeSet<&str> = streams.iter().filter_map(name_of).collect();
+        let found: BTreeSet<&str> = streams.iter().map(EncodedInfo::name).collect();
         let missing = page.iter().filter(|name| !found.contains(&name.as_str()));
         let missing: Vec<String> = missing.cloned().collect();
         streams.extend(missing.iter().filter_map(|name| {
             let info =
                 offline::absent_info(&self.env, &self.meta, &self.servers, &job.account, name);
-            serde_json::to_value(info?).ok()
+            EncodedInfo::new(info?)
         }));
-        streams.sort_by(|a, b| name_of(a).cmp(&name_of(b)));
+        streams.sort_by(|a, b| a.name().cmp(b.name()));
         let offline = missing.iter().filter_map(|name| {
             let key = (job.account.clone(), name.clone());
             let unreachable = || {
@@ -279,7 +278,7 @@ impl Infos {
 
     /// The infos of those of an account's streams that this server leads; all of them if `names` is
     /// empty.
-    pub(crate) fn local_stream_infos(&self, account: &str, names: &[String]) -> Vec<Value> {
+    pub(crate) fn local_stream_infos(&self, account: &str, names: &[String]) -> Vec<EncodedInfo> {
         let named = names
             .iter()
             .filter_map(|name| self.registry.get(account, name));
@@ -290,7 +289,7 @@ impl Infos {
         desired
             .into_iter()
             .filter(|local| local.replica.is_leader() && !local.replica.is_staged())
-            .filter_map(|local| serde_json::to_value(self.stream_info(&local)).ok())
+            .filter_map(|local| EncodedInfo::new(self.stream_info(&local)))
             .collect()
     }
 
@@ -300,7 +299,7 @@ impl Infos {
         federation: &Federation,
         account: &str,
         names: &[String],
-    ) -> Vec<Value> {
+    ) -> Vec<EncodedInfo> {
         let (mut local, mut remote) = (Vec::new(), BTreeMap::<String, Vec<String>>::new());
         for name in names {
             let is_here = self.meta.read(|meta| {
@@ -332,7 +331,7 @@ impl Infos {
     }
 
     /// The infos of streams led anywhere in the cluster, in the order of their names.
-    pub(crate) async fn gather_infos(&self, account: &str, names: &[String]) -> Vec<Value> {
+    pub(crate) async fn gather_infos(&self, account: &str, names: &[String]) -> Vec<EncodedInfo> {
         let mut infos = self.local_stream_infos(account, names);
         let query = rpc::StreamInfos {
             account: account.to_owned(),
@@ -341,8 +340,8 @@ impl Infos {
         let others = self.servers.online_members().into_iter();
         let calls = others.map(|node| rpc::call(&*self.env.peers, node, &query, GATHER_TIMEOUT));
         infos.extend(join_all(calls).await.into_iter().flatten().flatten());
-        infos.sort_by(|a, b| name_of(a).cmp(&name_of(b)));
-        infos.dedup_by(|a, b| name_of(a) == name_of(b));
+        infos.sort_by(|a, b| a.name().cmp(b.name()));
+        infos.dedup_by(|a, b| a.name() == b.name());
         infos
     }
 
@@ -350,7 +349,7 @@ impl Infos {
     pub(crate) async fn gathered_info(&self, account: &str, name: &str, verb: Verb) -> Outcome {
         let infos = self.gather_infos(account, &[name.to_owned()]).await;
         match infos.first() {
-            Some(info) => Outcome::respond(verb, info),
+            Some(info) => Outcome::respond(verb, &info.to_value()),
             None => ApiError::CLUSTER_NOT_AVAIL.into(),
         }
     }
@@ -403,10 +402,6 @@ fn next_step(replica: &Replica, purge: &Purge) -> Option<Purge> {
     is_long.then(|| replicas::blocking::run(true, find))?
 }
 
-fn name_of(info: &Value) -> Option<&str> {
-    info.pointer("/config/name")?.as_str()
-}
-
 /// The sorted names of the matching streams in all clusters. For an unreachable cluster, the last known names are used.
 async fn names_matching(
     meta: &MetaGroup,
@@ -439,6 +434,7 @@ async fn names_matching(
 #[cfg(test)]
 mod tests {
     use consensus::{Machine, Role};
+    use serde_json::Value;
 
     use super::*;
     use crate::testing;

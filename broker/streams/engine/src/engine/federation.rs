@@ -7,7 +7,7 @@ use consensus::BoxFuture;
 use federation::Membership;
 use federation::{Host, service};
 use replicas::meta::allowance::UsageByAccount;
-use serde_json::Value;
+use replicas::peer::EncodedInfo;
 
 use super::Engine;
 use crate::router::Job;
@@ -39,7 +39,7 @@ impl Host for Engine {
         &'a self,
         account: &'a str,
         names: &'a [String],
-    ) -> BoxFuture<'a, Vec<Value>> {
+    ) -> BoxFuture<'a, Vec<EncodedInfo>> {
         Box::pin(self.api.infos.gather_infos(account, names))
     }
 
