@@ -14,7 +14,7 @@ use engine::disk::DiskFault;
 use serde::Deserialize;
 
 use crate::options::HealthzOptions;
-use crate::{Sources, healthz, jsz, metrics, process};
+use crate::{Sources, healthz, metrics, process};
 
 /// The maximum length of each list. Further entries are only counted.
 const LISTED_MAX: usize = 100;
@@ -154,12 +154,10 @@ fn capacities(sources: &Sources) -> Vec<Usage> {
     )];
     all.extend(process::max_files().map(|max| ("open_files", process::open_files(), max)));
     if let Some(engine) = sources.engine() {
-        let (offer, (memory, file)) = (
-            engine.env().offer(),
-            jsz::stored_bytes(engine.replicas().iter()),
-        );
-        all.push(("file_store", file, offer.max_file_bytes));
-        all.push(("memory_store", memory, offer.max_memory_bytes));
+        let offer = engine.env().offer();
+        let totals = engine.totals();
+        all.push(("file_store", totals.file_bytes, offer.max_file_bytes));
+        all.push(("memory_store", totals.memory_bytes, offer.max_memory_bytes));
     }
     let usages = all.into_iter().map(|(resource, used, limit)| Usage {
         account: String::new(),

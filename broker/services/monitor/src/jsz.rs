@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use engine::{Engine, LocalStream};
 use jetstream::api::PeerInfo;
-use jetstream::config::Storage;
 use jetstream::level::API_LEVEL;
 use jetstream::timestamp::Timestamp;
 use primitives::json::is_empty;
@@ -218,41 +217,21 @@ fn limits(sources: &Sources) -> Option<JetStreamLimits> {
 }
 
 fn stats(engine: &Engine) -> JetStreamStats {
-    let assets = engine.replicas();
-    let (memory, storage) = stored_bytes(assets.iter());
-    let (reserved_memory, reserved_storage) = engine.reserved_bytes();
-    let replicated = assets
-        .iter()
-        .filter(|asset| asset.replica.assignment().replicas.len() > 1);
+    let totals = engine.totals();
     let (total, errors) = engine.accounts().api_counts();
     JetStreamStats {
-        memory,
-        storage,
-        reserved_memory,
-        reserved_storage,
+        memory: totals.memory_bytes,
+        storage: totals.file_bytes,
+        reserved_memory: totals.reserved_memory_bytes,
+        reserved_storage: totals.reserved_file_bytes,
         accounts: engine.accounts().account_names().len(),
-        ha_assets: replicated.count() + usize::from(engine.env().is_clustered()),
+        ha_assets: totals.replicated + usize::from(engine.env().is_clustered()),
         api: ApiStats {
             level: API_LEVEL,
             total,
             errors,
         },
     }
-}
-
-/// Bytes in memory and in files.
-pub(crate) fn stored_bytes<'a>(assets: impl Iterator<Item = &'a Arc<LocalStream>>) -> (u64, u64) {
-    let mut stored = (0, 0);
-    for asset in assets {
-        asset.replica.read(|machine| {
-            let bytes = machine.store().state().bytes;
-            match machine.config().storage {
-                Storage::Memory => stored.0 += bytes,
-                Storage::File => stored.1 += bytes,
-            }
-        });
-    }
-    stored
 }
 
 /// The meta group's status. It names no leader while the last one lacks a majority.

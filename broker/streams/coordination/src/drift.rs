@@ -5,7 +5,6 @@
 use std::collections::BTreeSet;
 
 use consensus::{Group, GroupId, NodeId};
-use jetstream::StreamMachine;
 use replicas::meta::{Assignment, StreamKey};
 use replicas::replica::Replica;
 
@@ -102,7 +101,7 @@ pub fn compare(cluster: &Cluster, key: &StreamKey) -> Option<Drift> {
         Some(Drift::Failed(reason))
     } else if is_outdated {
         Some(Drift::Outdated)
-    } else if replica.try_read(|machine| is_assigned(replica, machine)) != Some(true) {
+    } else if replica.try_read(|machine| replica.has_assigned_config(machine)) != Some(true) {
         Some(Drift::Config)
     } else {
         (!has_assigned_members(replica)).then_some(Drift::Members)
@@ -110,12 +109,7 @@ pub fn compare(cluster: &Cluster, key: &StreamKey) -> Option<Drift> {
 }
 
 pub fn has_assigned_config(replica: &Replica) -> bool {
-    replica.read(|machine| is_assigned(replica, machine))
-}
-
-fn is_assigned(replica: &Replica, machine: &StreamMachine) -> bool {
-    let assignment = replica.assignment();
-    machine.assignment_version() == assignment.version && *machine.config() == assignment.config
+    replica.read(|machine| replica.has_assigned_config(machine))
 }
 
 pub fn has_assigned_members(replica: &Replica) -> bool {

@@ -30,7 +30,7 @@ use std::time::Duration;
 
 pub use member::{LocalMember, Witnessed};
 use meta_group::MetaGroup;
-pub use registry::Registry;
+pub use registry::{Registry, Totals};
 use replicas::env::Env;
 use replicas::tasks::Tasks;
 pub use servers::Servers;

@@ -1,9 +1,13 @@
 //! The stream replicas of this server.
 
+mod census;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use parking_lot::RwLock;
+pub use census::Totals;
+use census::{Census, Entry};
+use parking_lot::{Mutex, RwLock};
 use replicas::activity::{Duty, Queues};
 use replicas::leader::LocalStream;
 use replicas::meta::StreamKey;
@@ -16,6 +20,8 @@ use super::offline::OfflineReplicas;
 pub struct Registry {
     open: RwLock<Open>,
     queues: Arc<Queues>,
+    /// Locked before `open`. Its holder never waits for a replica's state.
+    census: Mutex<Census>,
     /// Replicas that are out of service. One that failed while it was open is in both lists until it is reopened.
     pub offline: OfflineReplicas,
 }
@@ -77,13 +83,54 @@ impl Registry {
 
     /// An account's usage in the streams that this server leads.
     pub fn account_usage(&self, account: &str) -> TierUsage {
-        let mut sum = TierUsage::new();
-        for local in self.of_account(account) {
-            if local.replica.is_leader() {
+        let (mut sum, busy) = self.read_census(|census| census.led_by(account));
+        for local in busy {
+            if local.replica.is_leader() && local.replica.account() == account {
                 allowance::add(&mut sum, &local.replica.usage());
             }
         }
         sum
+    }
+
+    pub fn totals(&self) -> Totals {
+        let (totals, busy) = self.read_census(Census::totals);
+        busy.iter().fold(totals, |sum, local| {
+            let replica = &local.replica;
+            sum.and(replica.read(|machine| Totals::of(replica, machine)))
+        })
+    }
+
+    /// The open replicas that are not known to be healthy.
+    pub fn unsettled(&self) -> Vec<Arc<LocalStream>> {
+        self.note_failed_reads();
+        let (groups, mut replicas) = self.read_census(Census::unsettled);
+        let open = self.open.read();
+        replicas.extend(visit(groups.iter().filter_map(|it| open.by_group.get(it))));
+        replicas
+    }
+
+    /// A query that cannot read the store's index stops its replica, although it changes nothing.
+    fn note_failed_reads(&self) {
+        for local in self.due(Duty::CheckReads) {
+            if local.replica.is_known_to_have_failed() {
+                local.replica.revisit(Duty::Census);
+            }
+        }
+    }
+
+    /// Updates and reads the census. Also returns the replicas that it lacks, because their state is being changed.
+    fn read_census<T>(&self, read: impl FnOnce(&Census) -> T) -> (T, Vec<Arc<LocalStream>>) {
+        let mut census = self.census.lock();
+        let mut busy = Vec::new();
+        for (group, local) in self.changes(Duty::Census) {
+            let entry = local.as_ref().and_then(|it| Entry::of(&it.replica));
+            if let Some(local) = local.filter(|_| entry.is_none()) {
+                local.replica.revisit(Duty::Census);
+                busy.push(local);
+            }
+            census.set(group, entry);
+        }
+        (read(&census), busy)
     }
 
     /// The streams with a replica here, open or offline.
@@ -177,6 +224,10 @@ impl Registry {
         let group = local.replica.id();
         open.by_group.remove(&group);
         self.queues.push_all(group);
+        drop(open);
+        // Without this, closed replicas would pile up in the census's queues while no report is requested.
+        self.note_failed_reads();
+        self.read_census(|_| ());
         Some(local)
     }
 }

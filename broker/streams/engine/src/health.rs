@@ -101,7 +101,12 @@ fn problem_of_open(cluster: &Cluster, replica: &Replica) -> Option<ReplicaProble
 /// The streams that may have a [`problem`]. A healthy stream costs no lookup by name.
 fn suspects(cluster: &Cluster) -> BTreeSet<StreamKey> {
     let mut keys = drift::out_of_service(cluster);
-    for local in cluster.registry.all() {
+    // In a cluster, a replica can lose its leader without any change of its own.
+    let replicas = match cluster.env.is_clustered() {
+        true => cluster.registry.all(),
+        false => cluster.registry.unsettled(),
+    };
+    for local in replicas {
         let replica = &local.replica;
         if replica.stop_reason().is_some() || problem_of_open(cluster, replica).is_some() {
             keys.insert(replica.key());

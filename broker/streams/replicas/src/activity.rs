@@ -1,7 +1,7 @@
 //! Tells periodic work which replicas to visit, so that idle ones cost nothing.
 //!
-//! No code announces its own changes. A replica is queued whenever its state is accessed ([`Tracked`]) or its task runs
-//! ([`Activity::track`]). Each [`Duty`] has its own queue, which holds a replica at most once.
+//! A replica is queued whenever its state is accessed ([`Tracked`]), its task runs ([`Activity::track`]), or it gets
+//! another role or assignment. Each [`Duty`] has its own queue, which holds a replica at most once.
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
@@ -24,17 +24,21 @@ pub enum Duty {
     Repack,
     CheckCopies,
     Balance,
+    Census,
     // A read also makes the following duties due, so their own visits must use `Tracked::untracked`.
     ReportPulls,
     Repair,
+    CheckReads,
     ReleaseBuffers,
 }
 
 impl Duty {
     const COUNT: usize = Duty::ReleaseBuffers as usize + 1;
     const AFTER_CHANGE: u32 = (1 << Duty::COUNT) - 1;
-    const AFTER_READ: u32 =
-        Duty::ReportPulls.bit() | Duty::Repair.bit() | Duty::ReleaseBuffers.bit();
+    const AFTER_READ: u32 = Duty::ReportPulls.bit()
+        | Duty::Repair.bit()
+        | Duty::CheckReads.bit()
+        | Duty::ReleaseBuffers.bit();
 
     const fn bit(self) -> u32 {
         1 << self as u32
@@ -87,6 +91,11 @@ impl Activity {
 
     pub(crate) fn revisit(&self, duty: Duty) {
         self.queue(duty.bit());
+    }
+
+    /// Queues the replica after a change outside its state, which reports must show before its task has run.
+    pub(crate) fn note_change(&self) {
+        self.queue(Duty::AFTER_CHANGE);
     }
 
     /// Counts each poll of the replica's task as a change.

@@ -151,6 +151,7 @@ impl Replica {
     pub fn attach_volatile(&self) {
         self.log.sink.set(Sink::Volatile(Mutex::new(0))).ok();
         self.role.current.send_replace(Role::Leader { term: 1 });
+        self.activity.note_change();
     }
 
     /// Whether its log is open.
@@ -204,8 +205,15 @@ impl Replica {
             let reason = format!("invariant violated: assignment {after} follows {before}");
             self.take_out_of_service(reason);
         }
+        self.activity.note_change();
         self.assignment.replaced.notify_one();
         self.request_convergence();
+    }
+
+    /// Whether the replica's state, which the caller has locked, has the assigned configuration and version.
+    pub fn has_assigned_config(&self, machine: &StreamMachine) -> bool {
+        let assignment = self.assignment();
+        machine.assignment_version() == assignment.version && *machine.config() == assignment.config
     }
 
     pub fn account(&self) -> String {
@@ -331,6 +339,12 @@ impl Replica {
         self.owner.read().failure()
     }
 
+    /// Whether there is a [`Replica::failure`]. It neither waits for a busy state machine, nor counts as activity.
+    pub fn is_known_to_have_failed(&self) -> bool {
+        let state = self.owner.try_read();
+        state.is_some_and(|state| state.untracked().failure().is_some())
+    }
+
     /// Why the state machine or its log has stopped, if either has. It does not wait for a busy state machine.
     pub fn stop_reason(&self) -> Option<String> {
         let of_log = || {
@@ -354,30 +368,33 @@ impl Replica {
 
     /// The usage of the stream with all its replicas, and the number of its consumers.
     pub fn usage(&self) -> TierUsage {
+        self.read(|machine| self.usage_in(machine))
+    }
+
+    /// [`Replica::usage`], for a caller that has locked the replica's state.
+    pub fn usage_in(&self, machine: &StreamMachine) -> TierUsage {
         if self.is_set_aside() {
             return TierUsage::new();
         }
         let replicas = self.assignment.read().replicas.len().max(1) as u64;
         let credit_bytes = self.assignment.read().credit_bytes();
-        self.read(|machine| {
-            let bytes = self.charged_bytes(machine).saturating_sub(credit_bytes) * replicas;
-            let (file_bytes, memory_bytes) = match machine.config().storage {
-                Storage::File => (bytes, 0),
-                Storage::Memory => (0, bytes),
-            };
-            let config = machine.config();
-            let stream = Usage {
-                memory_bytes,
-                file_bytes,
-                streams: 1,
-                consumers: 0,
-            };
-            let mut usage = TierUsage::from([(replicas_of(config), stream)]);
-            for (replicas, count) in machine.consumers().replica_counts(config) {
-                usage.entry(replicas).or_default().consumers += count as u64;
-            }
-            usage
-        })
+        let bytes = self.charged_bytes(machine).saturating_sub(credit_bytes) * replicas;
+        let (file_bytes, memory_bytes) = match machine.config().storage {
+            Storage::File => (bytes, 0),
+            Storage::Memory => (0, bytes),
+        };
+        let config = machine.config();
+        let stream = Usage {
+            memory_bytes,
+            file_bytes,
+            streams: 1,
+            consumers: 0,
+        };
+        let mut usage = TierUsage::from([(replicas_of(config), stream)]);
+        for (replicas, count) in machine.consumers().replica_counts(config) {
+            usage.entry(replicas).or_default().consumers += count as u64;
+        }
+        usage
     }
 
     /// Replaces a corrupt message with another replica's copy.

@@ -192,18 +192,9 @@ impl Engine {
         numbers
     }
 
-    /// The bytes that this server's replicas reserve through `max_bytes`: in memory, and in files.
-    pub fn reserved_bytes(&self) -> (u64, u64) {
-        let mut reserved = (0, 0);
-        for local in self.replicas() {
-            let config = &local.replica.assignment().config;
-            let bytes = u64::try_from(config.max_bytes).unwrap_or(0);
-            match config.storage {
-                jetstream::config::Storage::Memory => reserved.0 += bytes,
-                jetstream::config::Storage::File => reserved.1 += bytes,
-            }
-        }
-        reserved
+    /// What this server's replicas store and reserve.
+    pub fn totals(&self) -> coordination::Totals {
+        self.cluster.registry.totals()
     }
 
     /// The JetStream quotas of the accounts that have streams, with their use in this cluster.

@@ -54,6 +54,7 @@ impl Machine for Replica {
                 clock.take_over(machine, self.env.clock.read());
             });
         });
+        self.activity.note_change();
     }
 
     fn refused(&self, command: Bytes) {
