@@ -28,14 +28,15 @@ pub struct Registry {
 
 #[derive(Default)]
 struct Open {
-    by_key: BTreeMap<StreamKey, Arc<LocalStream>>,
+    /// Each replica is listed with its group, so that comparing the list with the meta state reads no replica.
+    by_key: BTreeMap<StreamKey, (u64, Arc<LocalStream>)>,
     by_group: BTreeMap<u64, Arc<LocalStream>>,
 }
 
 impl Open {
     fn of_account(&self, account: &str) -> impl Iterator<Item = &Arc<LocalStream>> {
         let from = self.by_key.range((account.to_owned(), String::new())..);
-        from.map_while(move |(key, local)| (key.0 == account).then_some(local))
+        from.map_while(move |(key, (_, local))| (key.0 == account).then_some(local))
     }
 }
 
@@ -68,7 +69,7 @@ fn difference<'a, 'b>(
 impl Registry {
     /// The open replicas, ordered by account and name. Periodic work uses [`Registry::due`] instead.
     pub fn all(&self) -> Vec<Arc<LocalStream>> {
-        visit(self.open.read().by_key.values())
+        visit(self.open.read().by_key.values().map(|(_, local)| local))
     }
 
     /// How many replicas are open.
@@ -146,10 +147,7 @@ impl Registry {
         streams: impl Iterator<Item = ((&'a str, &'a str), u64)>,
     ) -> BTreeSet<StreamKey> {
         let open = self.open.read();
-        let groups = open
-            .by_key
-            .iter()
-            .map(|(key, local)| (key, local.replica.id()));
+        let groups = open.by_key.iter().map(|(key, (group, _))| (key, *group));
         difference(streams, groups)
     }
 
@@ -202,7 +200,8 @@ impl Registry {
 
     pub fn get(&self, account: &str, stream: &str) -> Option<Arc<LocalStream>> {
         let key = (account.to_owned(), stream.to_owned());
-        self.open.read().by_key.get(&key).cloned()
+        let open = self.open.read();
+        open.by_key.get(&key).map(|(_, local)| local.clone())
     }
 
     pub fn of_group(&self, group: u64) -> Option<Arc<LocalStream>> {
@@ -213,15 +212,14 @@ impl Registry {
         let (key, group) = (local.replica.key(), local.replica.id());
         self.remove(&key);
         let mut open = self.open.write();
-        open.by_key.insert(key, local.clone());
+        open.by_key.insert(key, (group, local.clone()));
         open.by_group.insert(group, local.clone());
         local.replica.register(&self.queues);
     }
 
     pub fn remove(&self, key: &StreamKey) -> Option<Arc<LocalStream>> {
         let mut open = self.open.write();
-        let local = open.by_key.remove(key)?;
-        let group = local.replica.id();
+        let (group, local) = open.by_key.remove(key)?;
         open.by_group.remove(&group);
         self.queues.push_all(group);
         drop(open);
