@@ -19,7 +19,8 @@ use wire::route::{block, compression::Level, s2};
 
 use self::block_size::{BlockSize, SMALL_BYTES};
 use crate::stream::{
-    AsyncStream, Codec, Decoded, Layer, Output, StreamMemory, contiguous, total_bytes,
+    AsyncStream, Codec, Decoded, Layer, Output, StreamMemory, VECTORED_BYTES_MIN, contiguous,
+    first_pieces, total_bytes,
 };
 
 /// Buffer space reserved for one read, in bytes.
@@ -78,6 +79,7 @@ impl Compressed {
                 framing: Framing::Blocks,
                 block_size: BlockSize::new(Instant::now()),
                 input: BytesMut::from(early),
+                plain_bytes: 0,
                 content: Vec::new(),
                 read: 0,
                 output: Output::default(),
@@ -101,16 +103,35 @@ pub(crate) struct Compression {
     block_size: BlockSize,
     /// Received blocks, the last of which may be incomplete.
     input: BytesMut,
-    /// Content of the last block, and how much of it was read.
+    /// This many bytes at the start of `input` are the verified content of an uncompressed block.
+    plain_bytes: usize,
+    /// Content of the last compressed block, and how much of it was read.
     content: Vec<u8>,
     read: usize,
     output: Output,
+}
+
+impl Compression {
+    /// How many of the bytes of `pieces` the next block takes.
+    fn next_block_bytes(&mut self, pieces: &[IoSlice<'_>]) -> usize {
+        match total_bytes(pieces) {
+            bytes @ ..=SMALL_BYTES => bytes,
+            bytes => bytes.min(self.block_size.limit(Instant::now())),
+        }
+    }
 }
 
 impl Codec for Compression {
     type Below = Box<dyn AsyncStream>;
 
     fn decode(&mut self, _: &mut Self::Below, buf: &mut ReadBuf<'_>) -> io::Result<Decoded> {
+        if self.plain_bytes > 0 {
+            let count = self.plain_bytes.min(buf.remaining());
+            buf.put_slice(&self.input[..count]);
+            self.input.advance(count);
+            self.plain_bytes -= count;
+            return Ok(Decoded::Progress);
+        }
         let rest = &self.content[self.read..];
         if !rest.is_empty() {
             let count = rest.len().min(buf.remaining());
@@ -124,6 +145,15 @@ impl Codec for Compression {
             true => ANONYMOUS_BLOCK_BYTES,
             false => usize::MAX,
         };
+        let plain = match self.framing {
+            Framing::Blocks => block::plain_content(&self.input, content_max),
+            Framing::S2 => s2::plain_content(&self.input, content_max),
+        };
+        if let Some(content) = plain {
+            self.plain_bytes = content.len();
+            self.input.advance(block::HEAD_BYTES);
+            return Ok(Decoded::Progress);
+        }
         let unpacked = match self.framing {
             Framing::Blocks => block::unpack(&self.input, content_max, &mut self.content),
             Framing::S2 => s2::unpack(&self.input, content_max, &mut self.content),
@@ -156,11 +186,7 @@ impl Codec for Compression {
     }
 
     fn encode(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
-        let bytes_max = match total_bytes(pieces) {
-            ..=SMALL_BYTES => SMALL_BYTES,
-            _ => self.block_size.limit(Instant::now()),
-        };
-        let bytes = contiguous(pieces, bytes_max);
+        let bytes = contiguous(pieces, self.next_block_bytes(pieces));
         let output = &mut self.output.bytes;
         let taken = match self.framing {
             Framing::Blocks => block::pack(&bytes, self.level.get(), output),
@@ -168,6 +194,26 @@ impl Codec for Compression {
         };
         self.block_size.record(taken, output.len());
         Ok(taken)
+    }
+
+    fn write(
+        &mut self,
+        below: &mut Self::Below,
+        cx: &mut Context<'_>,
+        pieces: &[IoSlice<'_>],
+    ) -> io::Result<usize> {
+        if self.level.get() != Level::Uncompressed || total_bytes(pieces) < VECTORED_BYTES_MIN {
+            return self.encode(pieces);
+        }
+        let bytes = self.next_block_bytes(pieces);
+        let content = first_pieces(pieces, bytes);
+        let head = match self.framing {
+            Framing::Blocks => block::plain_head(&content),
+            Framing::S2 => s2::plain_head(&content),
+        };
+        self.output.write_or_queue(below, cx, &head, &content)?;
+        self.block_size.record(bytes, head.len() + bytes);
+        Ok(bytes)
     }
 
     fn poll_drain(

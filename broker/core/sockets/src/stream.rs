@@ -9,7 +9,9 @@ use tokio::{
 };
 
 pub(crate) use self::{
-    layer::{Codec, Decoded, Layer, Output, contiguous, total_bytes},
+    layer::{
+        Codec, Decoded, Layer, Output, VECTORED_BYTES_MIN, contiguous, first_pieces, total_bytes,
+    },
     tcp::Tcp,
 };
 

@@ -9,14 +9,15 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, ReadBuf};
 use websocket::{CloseCode, Event, Failure, Reader, ReaderOptions, Writer, WriterOptions};
 use wire::CloseReason;
 
 use routing::{claimed::CookieLogin, connection::PeerTls};
 
 use crate::stream::{
-    AsyncStream, Codec, Decoded, Layer, Output, StreamMemory, contiguous, total_bytes,
+    AsyncStream, Codec, Decoded, Layer, Output, StreamMemory, VECTORED_BYTES_MIN, contiguous,
+    first_pieces, total_bytes,
 };
 
 /// Bounds of a read with compression. Between them it follows the caller's buffer, because what does not fit is kept.
@@ -26,8 +27,6 @@ const READ_BYTES_MAX: usize = 64 * 1024;
 const OUTPUT_STEP_BYTES: usize = 16 * 1024;
 /// Maximum number of payload bytes in one outgoing message.
 const MESSAGE_BYTES: usize = 64 * 1024;
-/// A shorter message is copied behind its header, which is faster than a vectored write.
-const VECTORED_BYTES_MIN: usize = 4 * 1024;
 /// Maximum number of bytes of pongs and other control frames that are queued for a peer that does not read. Beyond it
 /// the peer is closed.
 const MAX_UNREAD_CONTROL_BYTES: usize = 256 * 1024;
@@ -298,24 +297,8 @@ impl Codec for Framing {
         let Some(header) = self.writer.plain_header(bytes) else {
             return self.encode(pieces);
         };
-        let mut frame = Vec::with_capacity(1 + pieces.len());
-        frame.push(IoSlice::new(&header));
-        let mut bytes_left = bytes;
-        for piece in pieces {
-            let taken = piece.len().min(bytes_left);
-            bytes_left -= taken;
-            frame.extend((taken > 0).then(|| IoSlice::new(&piece[..taken])));
-        }
-        let written = match Pin::new(below).poll_write_vectored(cx, &frame) {
-            Poll::Ready(written) => written?,
-            Poll::Pending => 0,
-        };
-        let mut unwritten = &mut frame[..];
-        IoSlice::advance_slices(&mut unwritten, written);
-        self.frames.bytes.reserve_exact(total_bytes(unwritten));
-        for piece in unwritten.iter() {
-            self.frames.bytes.extend_from_slice(piece);
-        }
+        let data = first_pieces(pieces, bytes);
+        self.frames.write_or_queue(below, cx, &header, &data)?;
         Ok(bytes)
     }
 

@@ -11,6 +11,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::{AsyncStream, StreamMemory, Tcp};
 
+/// Shorter data are copied behind their head, which is faster than a vectored write.
+pub(crate) const VECTORED_BYTES_MIN: usize = 4 * 1024;
+
 /// Translates between the bytes of a connection and those of the stream below it.
 ///
 /// A codec keeps its own buffers, because each avoids copies in a different way.
@@ -180,6 +183,17 @@ pub(crate) fn contiguous<'a>(pieces: &'a [IoSlice<'_>], bytes_max: usize) -> Cow
     Cow::Owned(joined)
 }
 
+/// The first `bytes_max` of `pieces`, without a copy.
+pub(crate) fn first_pieces<'a>(pieces: &'a [IoSlice<'_>], bytes_max: usize) -> Vec<IoSlice<'a>> {
+    let mut bytes_left = bytes_max;
+    let limited = pieces.iter().filter_map(|piece| {
+        let taken = piece.len().min(bytes_left);
+        bytes_left -= taken;
+        (taken > 0).then(|| IoSlice::new(&piece[..taken]))
+    });
+    limited.collect()
+}
+
 /// The queued output of a codec.
 #[derive(Default)]
 pub(crate) struct Output {
@@ -191,6 +205,30 @@ pub(crate) struct Output {
 impl Output {
     pub fn unwritten(&self) -> &[u8] {
         &self.bytes[self.written..]
+    }
+
+    /// Writes `head` and `body` together, and queues what `below` does not take. Earlier output must have been written.
+    pub fn write_or_queue(
+        &mut self,
+        below: &mut impl AsyncStream,
+        cx: &mut Context<'_>,
+        head: &[u8],
+        body: &[IoSlice<'_>],
+    ) -> io::Result<()> {
+        let mut pieces = Vec::with_capacity(1 + body.len());
+        pieces.push(IoSlice::new(head));
+        pieces.extend_from_slice(body);
+        let written = match Pin::new(below).poll_write_vectored(cx, &pieces) {
+            Poll::Ready(written) => written?,
+            Poll::Pending => 0,
+        };
+        let mut unwritten = &mut pieces[..];
+        IoSlice::advance_slices(&mut unwritten, written);
+        self.bytes.reserve_exact(total_bytes(unwritten));
+        for piece in unwritten.iter() {
+            self.bytes.extend_from_slice(piece);
+        }
+        Ok(())
     }
 
     pub fn poll_drain(

@@ -3,7 +3,7 @@
 //! A block is `kind: u8, length: u24, checksum: u32` (little endian) and `length` bytes. The checksum is
 //! the CRC-32 of the content before compression.
 
-use std::cell::RefCell;
+use std::{cell::RefCell, io::IoSlice};
 
 use super::compression::Level;
 
@@ -11,7 +11,8 @@ use super::compression::Level;
 pub const CONTENT_BYTES: usize = 256 * 1024;
 /// Most content of a block that is read: other versions may write larger ones.
 const READ_CONTENT_BYTES_MAX: usize = 1024 * 1024;
-const HEAD_BYTES: usize = 8;
+/// The bytes before the content of a block.
+pub const HEAD_BYTES: usize = 8;
 /// Content that is not worth the attempt, in bytes.
 const COMPRESSED_BYTES_MIN: usize = 64;
 /// A compressed block begins with the size of its content, a varint of at most 32 bits.
@@ -69,12 +70,39 @@ pub fn pack(bytes: &[u8], level: Level, out: &mut Vec<u8>) -> usize {
         Some(compressed) => (COMPRESSED, compressed.as_slice()),
         None => (PLAIN, content),
     };
-    let [low, middle, high, ..] = (packed.len() as u32).to_le_bytes();
     out.reserve(HEAD_BYTES + packed.len());
-    out.extend_from_slice(&[kind, low, middle, high]);
-    out.extend_from_slice(&crc32fast::hash(content).to_le_bytes());
+    out.extend_from_slice(&encode_head(kind, packed.len(), crc32fast::hash(content)));
     out.extend_from_slice(packed);
     content.len()
+}
+
+/// The layout is also that of a data chunk in an S2 stream.
+pub(super) fn encode_head(kind: u8, length: usize, checksum: u32) -> [u8; HEAD_BYTES] {
+    let [low, middle, high, ..] = (length as u32).to_le_bytes();
+    let [a, b, c, d] = checksum.to_le_bytes();
+    [kind, low, middle, high, a, b, c, d]
+}
+
+/// The head that makes an uncompressed block of `content`, which has at most [`CONTENT_BYTES`].
+pub fn plain_head(content: &[IoSlice<'_>]) -> [u8; HEAD_BYTES] {
+    let mut hasher = crc32fast::Hasher::new();
+    content.iter().for_each(|piece| hasher.update(piece));
+    let length = content.iter().map(|piece| piece.len()).sum();
+    encode_head(PLAIN, length, hasher.finalize())
+}
+
+/// The content of the block at the start of `bytes`, if that is whole, valid and uncompressed. It follows
+/// [`HEAD_BYTES`]. All other blocks are left to [`unpack`].
+pub fn plain_content(bytes: &[u8], content_max: usize) -> Option<&[u8]> {
+    let (&[PLAIN, low, middle, high, a, b, c, d], rest) =
+        bytes.split_first_chunk::<HEAD_BYTES>()?
+    else {
+        return None;
+    };
+    let content = rest.get(..u32::from_le_bytes([low, middle, high, 0]) as usize)?;
+    let is_valid = content.len() <= content_max.min(READ_CONTENT_BYTES_MAX)
+        && crc32fast::hash(content) == u32::from_le_bytes([a, b, c, d]);
+    is_valid.then_some(content)
 }
 
 /// Appends the content of the block at the start of `bytes` to `out`. Returns how many bytes the block

@@ -3,7 +3,10 @@
 //! A chunk is `kind: u8, length: u24` (little endian) and `length` bytes. Those of a data chunk begin with the masked
 //! CRC-32C of its content. The first chunk names the format.
 
+use std::io::IoSlice;
+
 use bytes::BufMut;
+use crc_fast::{CrcAlgorithm, Digest};
 
 use super::block::{self, CONTENT_BYTES, Damaged};
 use super::compression::Level;
@@ -46,9 +49,34 @@ pub enum Corruption {
 
 /// CRC-32C, rotated and shifted as Snappy's framing defines it.
 pub fn checksum(content: &[u8]) -> u32 {
-    crc_fast::crc32_iscsi(content)
-        .rotate_right(15)
-        .wrapping_add(0xa282_ead8)
+    masked(crc_fast::crc32_iscsi(content))
+}
+
+fn masked(crc: u32) -> u32 {
+    crc.rotate_right(15).wrapping_add(0xa282_ead8)
+}
+
+/// Like [`block::plain_head`], for a chunk.
+pub fn plain_head(content: &[IoSlice<'_>]) -> [u8; block::HEAD_BYTES] {
+    let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
+    content.iter().for_each(|piece| digest.update(piece));
+    let length = CHECKSUM_BYTES + digest.get_amount() as usize;
+    block::encode_head(PLAIN, length, masked(digest.finalize() as u32))
+}
+
+/// Like [`block::plain_content`], for a chunk.
+pub fn plain_content(bytes: &[u8], content_max: usize) -> Option<&[u8]> {
+    let (kind, length) = read_head(bytes)?;
+    let body = bytes.get(HEAD_BYTES..HEAD_BYTES + length)?;
+    let (expected, content) = body.split_first_chunk::<CHECKSUM_BYTES>()?;
+    let is_valid = matches!(
+        kind,
+        Kind::Data {
+            is_compressed: false
+        }
+    ) && content.len() <= content_max.min(CONTENT_BYTES_MAX)
+        && checksum(content) == u32::from_le_bytes(*expected);
+    is_valid.then_some(content)
 }
 
 /// Appends one chunk with the beginning of `bytes` to `out`. Returns how many of them are in it.
@@ -77,9 +105,8 @@ fn write_data(content: &[u8], compressed: Option<Vec<u8>>, out: &mut impl BufMut
         Some(compressed) => (COMPRESSED, compressed.as_slice()),
         None => (PLAIN, content),
     };
-    let [low, middle, high, ..] = ((CHECKSUM_BYTES + packed.len()) as u32).to_le_bytes();
-    out.put_slice(&[kind, low, middle, high]);
-    out.put_u32_le(checksum(content));
+    let length = CHECKSUM_BYTES + packed.len();
+    out.put_slice(&block::encode_head(kind, length, checksum(content)));
     out.put_slice(packed);
 }
 
@@ -198,6 +225,32 @@ mod tests {
             };
         }
         assert_eq!(at, block.len());
+    }
+
+    #[test]
+    fn plain_content_in_pieces_equals_a_packed_one_and_is_verified() {
+        let content = &text()[..9000];
+        let pieces = Vec::from_iter(content.chunks(700).map(IoSlice::new));
+        let mut chunk = Vec::new();
+        pack(content, Level::Uncompressed, &mut chunk);
+        assert_eq!([&plain_head(&pieces)[..], content].concat(), chunk);
+        let mut packed = Vec::new();
+        block::pack(content, Level::Uncompressed, &mut packed);
+        assert_eq!([&block::plain_head(&pieces)[..], content].concat(), packed);
+
+        type Read = fn(&[u8], usize) -> Option<&[u8]>;
+        let readers: [(Read, Vec<u8>); 2] =
+            [(plain_content, chunk), (block::plain_content, packed)];
+        for (read, bytes) in readers {
+            assert_eq!(read(&bytes, content.len()), Some(content));
+            assert_eq!(read(&bytes, content.len() - 1), None);
+            assert_eq!(read(&bytes[..bytes.len() - 1], usize::MAX), None);
+            for position in 0..20 {
+                let mut corrupt = bytes.clone();
+                corrupt[position] ^= 1;
+                assert_eq!(read(&corrupt, usize::MAX), None, "{position}");
+            }
+        }
     }
 
     #[test]
