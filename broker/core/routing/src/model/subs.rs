@@ -1,6 +1,6 @@
 //! The subscriptions of one connection, found by sid.
 
-use std::collections::VecDeque;
+use std::{cmp::Ordering, collections::VecDeque};
 
 use super::subscription::Sub;
 
@@ -13,16 +13,19 @@ pub struct SubTable {
 
 impl SubTable {
     fn position(&self, sid: &[u8]) -> Result<usize, usize> {
-        let wanted = (sid.len(), sid);
-        if self
-            .sorted
-            .back()
-            .is_none_or(|last| (last.sid().len(), last.sid()) < wanted)
-        {
-            return Err(self.sorted.len());
+        // Sids are short, so comparing their bytes in place is faster than a call of `memcmp`.
+        let compare = |sub: &Sub| {
+            let known = sub.sid();
+            let by_length = known.len().cmp(&sid.len());
+            by_length.then_with(|| known.iter().cmp(sid))
+        };
+        // A search reads a subscription at each step, so both ends are tried first.
+        match self.sorted.back().map(compare) {
+            None | Some(Ordering::Less) => Err(self.sorted.len()),
+            Some(Ordering::Equal) => Ok(self.sorted.len() - 1),
+            _ if self.sorted.front().map(compare) == Some(Ordering::Equal) => Ok(0),
+            _ => self.sorted.binary_search_by(compare),
         }
-        self.sorted
-            .binary_search_by(|sub| (sub.sid().len(), sub.sid()).cmp(&wanted))
     }
 
     pub fn get(&self, sid: &[u8]) -> Option<&Sub> {
