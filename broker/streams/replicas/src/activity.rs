@@ -58,15 +58,20 @@ impl Queues {
 
     /// Queues a group that was opened or closed.
     pub fn push_all(&self, group: u64) {
-        self.push(group, Duty::AFTER_CHANGE);
+        self.push(group, Duty::AFTER_CHANGE, |_| {});
     }
 
-    fn push(&self, group: u64, duties: u32) {
+    /// Calls `mark` with each duty's bit while that duty's queue is locked.
+    fn push(&self, group: u64, duties: u32, mark: impl Fn(u32)) {
         for (duty, queue) in self.0.iter().enumerate() {
-            if duties & (1 << duty) != 0
-                && let Some(queue) = &mut *queue.lock()
-            {
-                queue.insert(group);
+            let bit = 1 << duty;
+            if duties & bit == 0 {
+                continue;
+            }
+            let mut queue = queue.lock();
+            mark(bit);
+            if let Some(groups) = &mut *queue {
+                groups.insert(group);
             }
         }
     }
@@ -112,11 +117,14 @@ impl Activity {
     #[inline]
     fn queue(&self, duties: u32) {
         // A busy replica is nearly always queued already, and then writes to no shared cache line.
-        if self.queued.load(Ordering::SeqCst) & duties != duties
+        let missing = duties & !self.queued.load(Ordering::SeqCst);
+        if missing != 0
             && let Some((queues, group)) = self.registration.get()
         {
-            let before = self.queued.fetch_or(duties, Ordering::SeqCst);
-            queues.push(*group, duties & !before);
+            // A bit is set under its queue's lock, so a thread that sees the bit can rely on the next visit.
+            queues.push(*group, missing, |bit| {
+                self.queued.fetch_or(bit, Ordering::SeqCst);
+            });
         }
     }
 }
