@@ -112,10 +112,10 @@ impl Registry {
 
     /// A query that cannot read the store's index stops its replica, although it changes nothing.
     fn note_failed_reads(&self) {
-        for local in self.due(Duty::CheckReads) {
-            if local.replica.is_known_to_have_failed() {
-                local.replica.revisit(Duty::Census);
-            }
+        // A concurrent report must wait until the replicas that are taken here are queued for the census.
+        let _census = self.census.lock();
+        for local in self.due_while(Duty::CheckReads, Replica::may_have_failed) {
+            local.replica.revisit(Duty::Census);
         }
     }
 

@@ -339,10 +339,14 @@ impl Replica {
         self.owner.read().failure()
     }
 
-    /// Whether there is a [`Replica::failure`]. It neither waits for a busy state machine, nor counts as activity.
-    pub fn is_known_to_have_failed(&self) -> bool {
+    /// Whether there is a [`Replica::failure`], or an access under way that may still cause one. It neither waits, nor
+    /// counts as activity.
+    pub fn may_have_failed(&self) -> bool {
+        if self.owner.is_locked() {
+            return true;
+        }
         let state = self.owner.try_read();
-        state.is_some_and(|state| state.untracked().failure().is_some())
+        state.is_none_or(|state| state.untracked().failure().is_some())
     }
 
     /// Why the state machine or its log has stopped, if either has. It does not wait for a busy state machine.

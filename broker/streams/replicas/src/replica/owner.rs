@@ -87,6 +87,11 @@ impl Owner {
         self.state.try_read()
     }
 
+    /// Whether the state is being read or changed.
+    pub(super) fn is_locked(&self) -> bool {
+        self.state.is_locked()
+    }
+
     /// Takes the read lock on behalf of a task that already holds it, without queueing behind a waiting writer.
     pub(super) fn read_again(&self) -> Reading<'_> {
         self.state.read_recursive()
@@ -104,10 +109,6 @@ impl Owner {
 
 #[cfg(test)]
 impl Owner {
-    pub(super) fn is_locked(&self) -> bool {
-        self.state.is_locked()
-    }
-
     /// Empties the store without the state machine's knowledge, to provoke an invariant failure.
     pub(super) fn break_invariant(&self) {
         self.write().machine.store_mut().reset();
