@@ -1,7 +1,7 @@
 //! Tells periodic work which replicas to visit, so that idle ones cost nothing.
 //!
-//! A replica is queued whenever its state is accessed ([`Tracked`]), its task runs ([`Activity::track`]), or it gets
-//! another role or assignment. Each [`Duty`] has its own queue, which holds a replica at most once.
+//! A replica is queued whenever its state is accessed ([`Tracked`]), its task runs ([`Activity::track`]), or something
+//! outside its state changes ([`Activity::note_change`]). Each [`Duty`] has its own queue, which holds a replica at most once.
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;

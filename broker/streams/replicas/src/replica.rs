@@ -145,13 +145,13 @@ impl Replica {
                 .get_or_init(|| self.env.executions.recorder(&group));
         }
         self.log.sink.set(Sink::Group(group)).ok();
+        self.activity.note_change();
     }
 
     /// Makes a memory stream of a standalone server work without a log.
     pub fn attach_volatile(&self) {
         self.log.sink.set(Sink::Volatile(Mutex::new(0))).ok();
-        self.role.current.send_replace(Role::Leader { term: 1 });
-        self.activity.note_change();
+        self.role.publish(Role::Leader { term: 1 }, &self.activity);
     }
 
     /// Whether its log is open.

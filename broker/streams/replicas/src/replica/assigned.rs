@@ -49,6 +49,7 @@ impl Replica {
     /// Records the stream's ownership at the time of its removal, which decides the status that waiting clients get.
     pub fn set_final_ownership(&self, ownership: Option<Ownership>) {
         self.assignment.current.write().ownership = ownership;
+        self.activity.note_change();
     }
 
     /// When the current assignment arrived.

@@ -46,7 +46,7 @@ impl Machine for Replica {
     }
 
     fn role(&self, role: Role) {
-        self.role.set(role, || {
+        self.role.set(role, &self.activity, || {
             // Every earlier proposal of this server that reached the log has been applied.
             self.log.proposals.lock().forget_all();
             self.read(|machine| {
@@ -54,7 +54,6 @@ impl Machine for Replica {
                 clock.take_over(machine, self.env.clock.read());
             });
         });
-        self.activity.note_change();
     }
 
     fn refused(&self, command: Bytes) {

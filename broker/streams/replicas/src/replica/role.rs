@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::Replica;
 use super::epoch::Epochs;
 use super::events::Mailbox;
+use crate::activity::Activity;
 use crate::clock::StreamClock;
 use crate::meta::ReplyTo;
 use crate::random::Random;
@@ -53,7 +54,7 @@ impl RoleState {
     }
 
     /// Changes the role. `prepare_to_lead` runs before other tasks can see a leadership.
-    pub(super) fn set(&self, role: Role, prepare_to_lead: impl FnOnce()) {
+    pub(super) fn set(&self, role: Role, activity: &Activity, prepare_to_lead: impl FnOnce()) {
         self.count.fetch_add(1, Ordering::AcqRel);
         match role {
             Role::Leader { .. } => {
@@ -65,7 +66,15 @@ impl RoleState {
             }
             Role::Follower { .. } => {}
         }
-        self.current.send_replace(role);
+        self.publish(role, activity);
+    }
+
+    /// Queues the replica under the role's lock, so that no task sees the new role before reports do.
+    pub(super) fn publish(&self, role: Role, activity: &Activity) {
+        self.current.send_modify(|current| {
+            activity.note_change();
+            *current = role;
+        });
     }
 
     pub(super) fn mailbox(&self) -> Option<Arc<Mailbox>> {

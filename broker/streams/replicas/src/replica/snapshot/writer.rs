@@ -535,6 +535,7 @@ impl SnapshotWriter for Writer {
         }
         self.buffers.set(0);
         self.replica.read(|it| self.replica.load_live_bytes(it));
+        self.replica.activity.note_change();
         references::note_installed(&self.replica);
         Ok(())
     }
