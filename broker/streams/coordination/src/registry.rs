@@ -232,6 +232,11 @@ impl Registry {
 
 #[cfg(test)]
 mod tests {
+    use consensus::{Machine, Role};
+    use jetstream::command::Action;
+    use jetstream::{Command, Publish, StreamConfig};
+    use replicas::testing::{self, ACCOUNT};
+
     use super::*;
 
     const KEYS: [(&str, &str); 4] = [("A", "S"), ("A", "S.staged"), ("AB", "R"), ("B", "S")];
@@ -259,5 +264,76 @@ mod tests {
                 assert!(found.iter().eq(expected.keys()), "{assigned:?} {open:?}");
             }
         }
+    }
+
+    /// A registry with one stream, which it leads and which has no task.
+    fn with_stream() -> (Registry, Arc<Replica>) {
+        let assignment = testing::assignment(StreamConfig::default());
+        let replica = Replica::open(testing::env(), assignment).expect("it opens");
+        let registry = Registry::default();
+        registry.insert(&LocalStream::new(replica.clone()));
+        assert_eq!(registry.unsettled().len(), 1);
+        replica.attach_volatile();
+        (registry, replica)
+    }
+
+    #[tokio::test]
+    async fn the_census_follows_the_changes_of_a_replica() {
+        let (registry, replica) = with_stream();
+        assert_eq!(
+            allowance::total(&registry.account_usage(ACCOUNT)).streams,
+            1
+        );
+        assert_eq!(registry.totals(), Totals::default());
+        assert!(registry.unsettled().is_empty());
+
+        let publish = Command {
+            time_ns: 1,
+            proposal: None,
+            action: Action::PublishBatch(vec![Publish {
+                subject: "a".into(),
+                ..Publish::default()
+            }]),
+        };
+        replica.apply(1, publish.encode());
+        let bytes = replica.read(|machine| machine.store().state().bytes);
+        assert!(bytes > 0);
+        assert_eq!(registry.totals().file_bytes, bytes);
+        assert_eq!(registry.account_usage(ACCOUNT), replica.usage());
+
+        replica.role(Role::Follower { leader: None });
+        assert!(registry.account_usage(ACCOUNT).is_empty());
+        assert_eq!(registry.unsettled().len(), 1);
+        replica.role(Role::Leader { term: 2 });
+        assert_eq!(registry.account_usage(ACCOUNT), replica.usage());
+        assert!(registry.unsettled().is_empty());
+
+        let mut assignment = replica.assignment().clone();
+        assignment.version += 1;
+        assignment.config.max_bytes = 4096;
+        replica.reassign(assignment);
+        assert_eq!(registry.totals().reserved_file_bytes, 4096);
+        assert_eq!(registry.unsettled().len(), 1);
+
+        registry.remove(&replica.key());
+        assert_eq!(registry.totals(), Totals::default());
+        assert!(registry.account_usage(ACCOUNT).is_empty());
+        assert!(registry.unsettled().is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_replica_that_fails_is_unsettled_at_once() {
+        let (registry, replica) = with_stream();
+        assert!(registry.unsettled().is_empty());
+        replica.take_out_of_service("broken".to_owned());
+        assert_eq!(registry.unsettled().len(), 1);
+    }
+
+    #[tokio::test]
+    async fn a_replica_is_checked_for_failure_until_its_read_has_ended() {
+        let (registry, replica) = with_stream();
+        registry.note_failed_reads();
+        replica.read(|_| registry.note_failed_reads());
+        assert_eq!(registry.due(Duty::CheckReads).len(), 1);
     }
 }
