@@ -81,7 +81,7 @@ def test_linters_find_new_files_and_leave_out_exceptions(checkout: Checkout) -> 
 
 def test_the_build_strips_the_shipped_programs_and_the_counts_get_symbols(checkout: Checkout) -> None:
     checkout.write(".ci/suites", "counts gate -")
-    for tool in ("make", "pkg-config", "rustup"):
+    for tool in ("make", "pkg-config"):
         checkout.script(f"bin/{tool}", "")
     checkout.script("bin/strip", 'echo stripped >"$2"')
     checkout.script("bin/cargo", 'mkdir -p target/{debug,release}; for word; do : >target/debug/"$word" >target/release/"$word"; done')

@@ -7,14 +7,12 @@ use crate::Outcome;
 
 const USAGE: &str =
     "usage: bench REFERENCE_SERVER WEIR_SERVER [ROUNDS] [PART_OF_NAME ...] [OPTION ...]
-       bench --train WEIR_SERVER [ROUNDS] [PART_OF_NAME ...] [OPTION ...]
        bench growth DIRECTORY SERVER ...
        bench mqtt [ROUNDS] NAME=PROGRAM ... [CASE ...]
        bench fleet NAME=PROGRAM ... [--shrink N] [--memory MIB] [CASE ...]
 
   --list          print the names of the rows, as SECTION/ROW, without running them
   --published     run the rows of docs/reference/benchmarks.md, and print its tables
-  --train         run only Weir, and stop it gracefully, so that an instrumented build writes its profile
   --skip PART     leave out the rows with this in their name
   --slow-disk     add 10 ms to fsyncs and reads; needs strace
   --seconds S     how long a round applies its load (default 0.5)
@@ -33,7 +31,6 @@ pub struct Conditions {
     pub timeout: Duration,
     pub shrink: NonZeroUsize,
     pub has_slow_disk: bool,
-    pub is_training: bool,
     /// The time from one operation to the next in a paced row.
     pub interval: Option<Duration>,
 }
@@ -45,7 +42,6 @@ impl Default for Conditions {
             timeout: Duration::from_secs(300),
             shrink: NonZeroUsize::MIN,
             has_slow_disk: false,
-            is_training: false,
             interval: None,
         }
     }
@@ -75,7 +71,6 @@ impl Options {
             match &*argument {
                 "--list" => options.only_lists = true,
                 "--published" => options.is_published = true,
-                "--train" => options.conditions.is_training = true,
                 "--skip" => options.skipped.push(arguments.next()?),
                 "--slow-disk" => options.conditions.has_slow_disk = true,
                 "--seconds" => options.conditions.duration = seconds(arguments.next()?)?,
@@ -84,10 +79,6 @@ impl Options {
                 unknown if unknown.starts_with("--") => return None,
                 _ => positional.push(argument),
             }
-        }
-        if options.conditions.is_training {
-            // There is no reference.
-            positional.insert(0, String::new());
         }
         let (programs, rest) = positional.split_first_chunk()?;
         options.programs = programs.clone();
@@ -131,8 +122,8 @@ mod tests {
     }
 
     #[test]
-    fn training_takes_one_program_and_whole_names() {
-        let options = parse("--train weir 1 put$").unwrap();
+    fn a_dollar_matches_the_end_of_a_name() {
+        let options = parse("reference weir 1 put$").unwrap();
         assert_eq!((&*options.programs[1], options.rounds), ("weir", 1));
         assert!(options.selects("single", "KV put"));
         assert!(!options.selects("single", "KV put, 16 clients"));

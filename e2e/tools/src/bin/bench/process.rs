@@ -4,22 +4,16 @@ use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus};
-use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::{Outcome, ensure};
 
-const STOP_TIMEOUT: Duration = Duration::from_secs(60);
-const STOP_POLL_INTERVAL: Duration = Duration::from_millis(10);
-
 pub struct Process {
     child: Mutex<Child>,
     proc: PathBuf,
     cpu: Mutex<CpuClock>,
-    /// Whether dropping it sends SIGTERM and waits, before it kills.
-    stops_gracefully: bool,
 }
 
 #[derive(Default)]
@@ -30,7 +24,7 @@ struct CpuClock {
 }
 
 impl Process {
-    pub fn spawn(command: &mut Command, stops_gracefully: bool) -> Outcome<Process> {
+    pub fn spawn(command: &mut Command) -> Outcome<Process> {
         let child = command
             .spawn()
             .map_err(|error| format!("{}: {error}", command.get_program().display()))?;
@@ -38,7 +32,6 @@ impl Process {
             proc: format!("/proc/{}", child.id()).into(),
             child: Mutex::new(child),
             cpu: Mutex::default(),
-            stops_gracefully,
         })
     }
 
@@ -120,12 +113,6 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        if self.stops_gracefully && self.signal(Signal::TERM).is_ok() {
-            let started = Instant::now();
-            while self.exit_status().is_none() && started.elapsed() < STOP_TIMEOUT {
-                std::thread::sleep(STOP_POLL_INTERVAL);
-            }
-        }
         self.kill();
     }
 }

@@ -199,14 +199,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_published_and_the_training_rows_exist() {
+    fn the_published_rows_exist() {
         let sections = catalog::sections();
-        let published = TABLES.iter().flat_map(|it| it.1).map(|it| it.0);
-        let training = include_str!("../../../../../release/pgo-workloads").lines();
-        let training = training
-            .filter(|line| !line.starts_with('#'))
-            .map(|line| line.split_once(' ').unwrap().1);
-        for name in published.chain(training) {
+        for name in TABLES.iter().flat_map(|it| it.1).map(|it| it.0) {
             assert!(find(&sections, name).is_some(), "{name}");
         }
     }

@@ -131,7 +131,7 @@ impl Row {
             &self.prepare,
         ];
         let mut turns = self.schedule.turns(options.rounds);
-        turns.retain(|&side| side == WEIR || self.has_reference && !conditions.is_training);
+        turns.retain(|&side| side == WEIR || self.has_reference);
         for (turn, &side) in turns.iter().enumerate() {
             let (target, prepared, results) = &mut sides[side];
             if results.error.is_some() {
@@ -144,7 +144,6 @@ impl Row {
                 *prepared = turns[turn + 1..].contains(&side).then_some(round);
                 if let Some(floor) = &self.floor
                     && side == WEIR
-                    && !conditions.is_training
                 {
                     figures.push((FLOOR, floor(target)?));
                 }

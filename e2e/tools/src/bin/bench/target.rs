@@ -42,7 +42,7 @@ impl Target {
     pub fn spawn(&self, command: &mut Command) -> Outcome<Arc<Process>> {
         let mut processes = self.processes.lock();
         ensure(!self.has_timed_out(), || "not started".into())?;
-        let process = Arc::new(Process::spawn(command, self.conditions.is_training)?);
+        let process = Arc::new(Process::spawn(command)?);
         processes.push(Arc::downgrade(&process));
         Ok(process)
     }
