@@ -10,15 +10,21 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+import payloads
 import uprobes
-from stream_setup import configure, deploy
+from stream_setup import FSYNC, NO_FSYNC, OPERATIONS, WARM_UP, configure, deploy
 from weirkit import clean_up_on_sigterm, output
 
 VALUE = b"x" * 128
-WARM_UP = 200
-OPERATIONS = 2000
 FETCHES_PER_SECOND = 500
-FSYNC, NO_FSYNC = "always", "2m"
+KIB = 1024
+LEADER_COPIES_MAX = 2
+FOLLOWER_COPIES_MAX = 1
+WRITES_MAX = 1
+# For each publish: headers and structures that have the payload's byte by chance, and a buffer that grows now and then.
+COPIED_MARGIN_BYTES = KIB
+# What a publish may write besides its payload: the headers of the log and of the record, and the index.
+WRITTEN_MARGIN_BYTES = 512
 # `tokio::runtime::task::raw::poll` in both of Rust's mangling schemes. Tasks call it through a table, so it is never inlined.
 POLL_SYMBOL = "5tokio7runtime4task3raw4poll"
 BUCKET: dict[str, object] = {
@@ -88,16 +94,37 @@ def fsyncs(program: Path, directory: Path) -> float:
 
 @dataclass
 class Count:
-    title: str
-    measure: Callable[[Path, Path], float]
-    limit: float
+    # Returns a value for each of the limits.
+    measure: Callable[[Path, Path], list[float]]
+    # By the title of their line.
+    limits: dict[str, float]
+
+
+def single(title: str, measure: Callable[[Path, Path], float], limit: float) -> Count:
+    return Count(lambda program, directory: [measure(program, directory)], {title: limit})
+
+
+def copies(brokers: int, kib: int) -> Count:
+    title = f"Copies of a byte, R{brokers} publish of {kib} KiB"
+    margin = COPIED_MARGIN_BYTES / (kib * KIB)
+    limits = {title: LEADER_COPIES_MAX + margin}
+    if brokers > 1:
+        limits = {f"{title}, leader": LEADER_COPIES_MAX + margin, f"{title}, follower": FOLLOWER_COPIES_MAX + margin}
+    return Count(partial(payloads.copies, brokers, kib * KIB), limits)
+
+
+def writes(brokers: int, kib: int) -> Count:
+    limit = WRITES_MAX + WRITTEN_MARGIN_BYTES / (kib * KIB)
+    return Count(partial(payloads.writes, brokers, kib * KIB), {f"Writes of a byte, R{brokers} publish of {kib} KiB": limit})
 
 
 COUNTS = {
-    "polls": Count("Task polls per R3 publish, no fsync", partial(polls, NO_FSYNC), 25),
-    "polls-fsync": Count("Task polls per R3 publish, fsync", partial(polls, FSYNC), 25),
-    "instructions": Count("Instructions per KV put", instructions, 30_000),
-    "fsyncs": Count(f"Fsyncs per R3 fetch and ack, at {FETCHES_PER_SECOND}/s", fsyncs, 0.5),
+    "polls": single("Task polls per R3 publish, no fsync", partial(polls, NO_FSYNC), 25),
+    "polls-fsync": single("Task polls per R3 publish, fsync", partial(polls, FSYNC), 25),
+    "instructions": single("Instructions per KV put", instructions, 30_000),
+    "fsyncs": single(f"Fsyncs per R3 fetch and ack, at {FETCHES_PER_SECOND}/s", fsyncs, 0.5),
+    **{f"copies-r{brokers}-{kib}k": copies(brokers, kib) for brokers in (1, 3) for kib in (16, 128)},
+    **{f"writes-r{brokers}-{kib}k": writes(brokers, kib) for brokers in (1, 3) for kib in (2, 16)},
 }
 
 
@@ -117,15 +144,17 @@ def main() -> None:
     print(f"| Count | Limit | {' | '.join(versions)} |\n|---|--:|{'--:|' * len(versions)}")
     exceeded = []
     for name in options.only or COUNTS:
-        count, values = COUNTS[name], []
+        count = COUNTS[name]
+        columns = []
         for program in programs:
             with tempfile.TemporaryDirectory(prefix="weir-counts-") as directory:
-                values.append(count.measure(program.resolve(), Path(directory)))
-        print(f"| {count.title} | {' | '.join(map(rounded, [count.limit, *values]))} |", flush=True)
-        if values[0] > count.limit:
-            exceeded.append(name)
+                columns.append(count.measure(program.resolve(), Path(directory)))
+        for (title, limit), *values in zip(count.limits.items(), *columns, strict=True):
+            print(f"| {title} | {' | '.join(map(rounded, [limit, *values]))} |", flush=True)
+            if values[0] > limit:
+                exceeded.append(title)
     if exceeded:
-        sys.exit(f"counts: above the limit: {', '.join(exceeded)}")
+        sys.exit(f"counts: above the limit: {'; '.join(exceeded)}")
 
 
 if __name__ == "__main__":

@@ -10,6 +10,9 @@ from weirkit import Client, Cluster, Message, until
 FORMING_TIMEOUT_SECONDS = 3
 # Fixed, so that the counts do not depend on the number of cores.
 WORKERS = 2
+WARM_UP = 200
+OPERATIONS = 2000
+FSYNC, NO_FSYNC = "always", "2m"
 
 
 class Requester(Client):
@@ -17,6 +20,7 @@ class Requester(Client):
 
     def __init__(self, port: int) -> None:
         super().__init__(port)
+        self.port = port
         _, self.reply = self.inbox()
 
     def response(self) -> Message:
@@ -35,7 +39,8 @@ def deploy(cluster: Cluster, tracer: list[str], stream: dict[str, object]) -> It
     """Starts the brokers under `tracer`, and creates the stream `S` on the subjects `s.>` with a replica on each."""
     servers = cluster.servers
     for server in servers:
-        server.command, server.environment = [*tracer, *server.command], {"TOKIO_WORKER_THREADS": str(WORKERS)}
+        server.command = [*tracer, *server.command]
+        server.environment = {**server.environment, "TOKIO_WORKER_THREADS": str(WORKERS)}
 
     def leader_port() -> int:
         config = {"name": "S", "subjects": ["s.>"], "num_replicas": len(servers), **stream}
