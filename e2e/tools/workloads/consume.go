@@ -1,0 +1,145 @@
+// Workloads with pull consumers.
+
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+var pullWindow = volume{messages: 200, mib: 2}
+
+// createConsumer returns once the consumer responds to pulls. nats-server may confirm a replicated consumer before that,
+// and the client repeats a lost pull only after 30 s.
+func (t *trial) createConsumer(js jetstream.JetStream, config jetstream.ConsumerConfig) (jetstream.Consumer, error) {
+	// It gets an error status in response, and takes no message.
+	const malformedPull = "{"
+	consumer, err := js.CreateConsumer(t.ctx, streamName, config)
+	if err != nil {
+		return nil, err
+	}
+	subject := fmt.Sprintf("$JS.API.CONSUMER.MSG.NEXT.%s.%s", streamName, config.Durable)
+	return consumer, t.until(func() error {
+		ctx, cancel := context.WithTimeout(t.ctx, formingTimeout)
+		defer cancel()
+		_, err := js.Conn().RequestWithContext(ctx, subject, []byte(malformedPull))
+		return err
+	})
+}
+
+// startWorker creates a consumer, and acknowledges and counts its messages until the trial ends.
+func (t *trial) startWorker(js jetstream.JetStream, config jetstream.ConsumerConfig, received *tally) error {
+	consumer, err := t.createConsumer(js, config)
+	if err != nil {
+		return err
+	}
+	handle := func(message jetstream.Msg) {
+		if err := message.Ack(); err != nil {
+			t.abort(err)
+		}
+		received.add(message.Data())
+	}
+	worker, err := consumer.Consume(handle, jetstream.PullMaxMessages(max(windowMin, t.count(pullWindow))))
+	if err != nil {
+		return err
+	}
+	t.closers = append(t.closers, worker.Stop)
+	return nil
+}
+
+// In liveConsumers, workers receive the messages while they are published. An operation is one published message.
+type liveConsumers struct {
+	retention jetstream.RetentionPolicy
+	consumers int
+	// Filtered consumers have a subject each. Others all receive every message.
+	areFiltered bool
+}
+
+func (w liveConsumers) run(t *trial) error {
+	leader, err := t.startStream(jetstream.StreamConfig{Retention: w.retention})
+	if err != nil {
+		return err
+	}
+	var received tally
+	for number := range w.consumers {
+		js, err := t.connectJetStream(leader.server)
+		if err != nil {
+			return err
+		}
+		config := jetstream.ConsumerConfig{Durable: fmt.Sprint("c", number)}
+		if w.areFiltered {
+			config.FilterSubject = streamSubject(number)
+		}
+		if err := t.startWorker(js, config, &received); err != nil {
+			return err
+		}
+	}
+	messages := t.countPerReplica(volume{messages: 30_000, mib: 90})
+	deliveries := messages * w.consumers
+	if w.areFiltered {
+		deliveries = messages
+	}
+	return t.measure(messages, func() error {
+		if err := t.fill(leader.js, messages, w.consumers, nil); err != nil {
+			return err
+		}
+		return t.awaitDeliveries(&received, deliveries)
+	})
+}
+
+func consumeBacklog(t *trial) error {
+	const subjects = 100
+	leader, err := t.startStream(jetstream.StreamConfig{})
+	if err != nil {
+		return err
+	}
+	messages := t.countPerReplica(volume{messages: 60_000, mib: 150})
+	if err := t.fill(leader.js, messages, subjects, nil); err != nil {
+		return err
+	}
+	var received tally
+	return t.measure(messages, func() error {
+		if err := t.startWorker(leader.js, jetstream.ConsumerConfig{Durable: "c"}, &received); err != nil {
+			return err
+		}
+		return t.awaitDeliveries(&received, messages)
+	})
+}
+
+// An operation of shortLivedConsumers creates a filtered consumer, reads one message and deletes the consumer.
+func shortLivedConsumers(t *trial) error {
+	const (
+		messages  = 5000
+		subjects  = 500
+		consumers = 300
+	)
+	leader, err := t.startStream(jetstream.StreamConfig{})
+	if err != nil {
+		return err
+	}
+	if err := t.fill(leader.js, messages, subjects, nil); err != nil {
+		return err
+	}
+	readOne := func(number int) error {
+		config := jetstream.ConsumerConfig{FilterSubject: streamSubject(number), MemoryStorage: true}
+		consumer, err := leader.js.CreateConsumer(t.ctx, streamName, config)
+		if err != nil {
+			return err
+		}
+		var message jetstream.Msg
+		// nats-server may confirm a consumer before that takes requests.
+		err = t.until(func() (err error) {
+			message, err = consumer.Next()
+			return err
+		})
+		if err != nil {
+			return err
+		}
+		err = leader.js.DeleteConsumer(t.ctx, streamName, consumer.CachedInfo().Name)
+		return errors.Join(err, t.payloads.check(number, message.Data()))
+	}
+	return t.measure(consumers, func() error { return repeat(consumers, readOne) })
+}
