@@ -12,7 +12,7 @@ const USAGE: &str =
        bench fleet NAME=PROGRAM ... [--shrink N] [--memory MIB] [CASE ...]
 
   --list          print the names of the rows, as SECTION/ROW, without running them
-  --published     run the rows of docs/reference/benchmarks.md, and print its tables
+  --published     run the rows that docs/reference/benchmarks.md shows, and print their tables
   --skip PART     leave out the rows with this in their name
   --slow-disk     add 10 ms to fsyncs and reads; needs strace
   --seconds S     how long a round applies its load (default 0.5)

@@ -1,6 +1,4 @@
-//! The tables of `docs/reference/benchmarks.md` and of the README, ready to paste.
-
-use std::collections::HashMap;
+//! The tables of `docs/reference/benchmarks.md` that `e2e/tools/workloads` does not cover, ready to paste.
 
 use crate::catalog::{self, Section};
 use crate::figures::{CPU, FLOOR, IDLE, LONGEST, MEMORY, Metric, P50, P99, RATE, SECONDS, Sample};
@@ -8,40 +6,12 @@ use crate::options::Options;
 use crate::row::{Results, Row};
 use crate::table::number;
 use crate::workloads::applications::SINGLE;
-use crate::workloads::lifecycle::FAILOVER;
 use crate::{Outcome, ensure};
 
 /// A row as `SECTION/ROW`, and the figures to show.
 type Entry = (&'static str, &'static [Metric]);
 
-/// A row that is in two tables runs once.
-const TABLES: [(&str, &[Entry]); 6] = [
-    (
-        "Throughput",
-        &[
-            ("core/Core NATS, 128 B", &[RATE, CPU]),
-            ("core/Core NATS, 4 KiB", &[RATE, CPU]),
-            ("core/TLS, 128 B", &[RATE, CPU]),
-            ("links/route, 128 B", &[RATE, CPU]),
-            ("jetstream/async publish, default settings", &[RATE, CPU]),
-            ("jetstream/async publish, fsync", &[RATE, CPU]),
-            ("replication/R3 async publish, fsync", &[RATE, CPU]),
-            ("jetstream/consume", &[RATE, CPU]),
-        ],
-    ),
-    (
-        "One request at a time",
-        &[
-            ("single/request and reply", &[RATE, CPU]),
-            ("single/KV get", &[RATE, CPU]),
-            ("single/KV put", &[RATE, CPU]),
-            ("single/publish, fsync", &[RATE, CPU]),
-            ("single/R3 publish, no fsync", &[RATE, CPU]),
-            ("single/R3 publish, fsync", &[RATE, CPU]),
-            ("single/R3 publish, default settings", &[RATE, CPU]),
-            ("single/R3 fetch and ack", &[RATE, CPU]),
-        ],
-    ),
+const TABLES: [(&str, &[Entry]); 3] = [
     (
         "500 requests a second",
         &[
@@ -53,10 +23,9 @@ const TABLES: [(&str, &[Entry]); 6] = [
         ],
     ),
     (
-        "Latency, failover and scale",
+        "Latency and scale",
         &[
             ("replication/R3 publish, fsync, fixed load", &[P99]),
-            ("replication/R3 leader killed", &[FAILOVER]),
             ("restart/restart, 1,000,000 messages", &[SECONDS]),
             ("core/1,000,000 subscriptions", &[MEMORY]),
             ("idle/8,000 idle clients (10x)", &[IDLE, MEMORY]),
@@ -74,22 +43,7 @@ const TABLES: [(&str, &[Entry]); 6] = [
             ("stalls/checkpoints, no fsync, 144 MiB (1x)", &[P50]),
         ],
     ),
-    (
-        README_TITLE,
-        &[
-            ("core/Core NATS, 128 B", &[RATE, CPU]),
-            ("jetstream/async publish, default settings", &[RATE]),
-            ("single/request and reply", &[RATE]),
-            ("single/KV put", &[RATE]),
-            ("single/R3 publish, fsync", &[RATE, CPU]),
-            ("single/R3 publish, default settings", &[RATE]),
-            ("single/R3 fetch and ack", &[RATE]),
-            ("replication/R3 leader killed", &[FAILOVER]),
-            ("idle/8,000 idle clients (10x)", &[MEMORY]),
-        ],
-    ),
 ];
-const README_TITLE: &str = "Performance";
 const COLUMNS: [&str; 7] = [
     "Workload",
     "Measure",
@@ -100,13 +54,11 @@ const COLUMNS: [&str; 7] = [
     "Floor",
 ];
 const ALIGNMENTS: [&str; 7] = ["---", "---", "--:", "--:", "--:", "--:", "--:"];
-/// The README's table ends with the ratio.
-const README_COLUMNS: usize = 5;
 
 /// Runs the published rows that the options select. A row that fails is left out, and fails the run at its end.
 pub fn print(options: &Options) -> Outcome<()> {
     let sections = catalog::sections();
-    let (mut measured, mut errors) = (HashMap::new(), Vec::new());
+    let mut errors = Vec::new();
     for (title, entries) in TABLES {
         let mut lines = Vec::new();
         for &(name, metrics) in entries {
@@ -118,23 +70,21 @@ pub fn print(options: &Options) -> Outcome<()> {
                 println!("{name}");
                 continue;
             }
-            let results = measured
-                .entry(name)
-                .or_insert_with(|| crate::run(section, row, options));
+            let results = crate::run(section, row, options);
             if let Some(error) = results.iter().find_map(|it| it.error.as_ref()) {
                 errors.push(format!("{name}: {error}"));
                 continue;
             }
             let mut label = label(&row.name);
             for &metric in metrics {
-                match cells(std::mem::take(&mut label), metric, results) {
+                match cells(std::mem::take(&mut label), metric, &results) {
                     Some(cells) => lines.push(cells),
                     None => errors.push(format!("{name} lacks {}", metric.name())),
                 }
             }
         }
         if !lines.is_empty() {
-            println!("## {title}\n\n{}", table(title, &lines));
+            println!("## {title}\n\n{}", table(&lines));
         }
     }
     ensure(errors.is_empty(), || errors.join("\n"))
@@ -177,12 +127,9 @@ fn cells(label: String, metric: Metric, results: &[Results; 2]) -> Option<[Strin
     ])
 }
 
-fn table(title: &str, lines: &[[String; 7]]) -> String {
-    let columns = match title {
-        README_TITLE => README_COLUMNS,
-        _ if lines.iter().all(|[.., floor]| floor.is_empty()) => COLUMNS.len() - 1,
-        _ => COLUMNS.len(),
-    };
+fn table(lines: &[[String; 7]]) -> String {
+    let has_floors = lines.iter().any(|[.., floor]| !floor.is_empty());
+    let columns = COLUMNS.len() - usize::from(!has_floors);
     let mut text = format!(
         "| {} |\n|{}|\n",
         COLUMNS[..columns].join(" | "),
@@ -215,7 +162,7 @@ mod tests {
             error: None,
         });
         let lines = [RATE, CPU].map(|metric| cells(label("put (1x)"), metric, &results).unwrap());
-        assert!(table("", &lines).ends_with(
+        assert!(table(&lines).ends_with(
             "| Put | Per second | 2.00 | 4.00 | **0.50** | 0.25–0.75 | |\n\
              | Put | CPU, µs | 2.00 | 4.00 | 0.50 | 0.25–0.75 | 0.50 |\n"
         ));
