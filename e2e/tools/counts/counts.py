@@ -20,7 +20,8 @@ FETCHES_PER_SECOND = 500
 KIB = 1024
 LEADER_COPIES_MAX = 2
 FOLLOWER_COPIES_MAX = 1
-WRITES_MAX = 1
+# A stream's first payloads are written twice, as are those that the other replicas commit before this one has written them.
+WRITES_MAX = 1.2
 # For each publish: headers and structures that have the payload's byte by chance, and a buffer that grows now and then.
 COPIED_MARGIN_BYTES = KIB
 # What a publish may write besides its payload: the headers of the log and of the record, and the index.

@@ -15,6 +15,9 @@ PUBLISHED_BYTES_MAX = 32 * 1024 * 1024
 # Publishes in flight. A broker takes other paths for a batch than for a single message.
 WINDOWS = (1, 32)
 FILE_WRITES = "write,writev,pwrite64,pwritev,pwritev2,copy_file_range,sendfile,splice"
+SHOWN_BYTES = 16
+# How strace shows a page of the zeros that the WAL writes ahead of small batches.
+ZERO_PAGE = '"' + r"\0" * SHOWN_BYTES + '"..., 4096,'
 
 
 def publish(client: Requester, size: int, window: int) -> int:
@@ -68,13 +71,15 @@ def copies_in_window(brokers: int, size: int, window: int, program: Path, librar
 
 
 def writes(brokers: int, size: int, program: Path, directory: Path) -> list[float]:
-    """Returns the writes of each byte, on the broker that makes the most."""
+    """Returns the writes of each byte, on the broker that makes the most. Pages of zeros are not counted."""
     # strace stops a new thread at every call until it makes a traced one. Rust's threads begin with `sigaltstack`.
-    strace = ["strace", "-ff", "--seccomp-bpf", f"--trace={FILE_WRITES},sigaltstack", "--decode-fds=path", "--string-limit=0", "-o", "trace"]
+    strace = ["strace", "-ff", "--seccomp-bpf", f"--trace={FILE_WRITES},sigaltstack", "-o", "trace"]
+    strace += ["--decode-fds=path", f"--string-limit={SHOWN_BYTES}"]
     cluster = configure(program, directory, brokers, FSYNC)
 
     def totals() -> list[int]:
-        calls = "".join(trace.read_text() for trace in directory.glob("trace.*"))
+        lines = [line for trace in directory.glob("trace.*") for line in trace.read_text().splitlines()]
+        calls = "\n".join(line for line in lines if ZERO_PAGE not in line)
         stores = [re.escape(f"<{directory.resolve() / server.name}/") for server in cluster.servers]
         return [sum(map(int, re.findall(rf"{store}.* = (\d+)$", calls, re.MULTILINE))) for store in stores]
 
