@@ -269,6 +269,40 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn uncompressed_pieces_survive_partial_writes_and_reads() {
+        type Open = fn(Box<dyn AsyncStream>, &[u8], Arc<CurrentLevel>) -> Compressed;
+        let framings: [Open; 2] = [Compressed::new, Compressed::s2];
+        let sent = Vec::from_iter((0..=250_u8).cycle().take(20_000));
+        for open in framings {
+            // The pipe ends a write within the head, after it, within a piece, or not at all.
+            for pipe_bytes in [5, block::HEAD_BYTES, 1000, 64_000] {
+                let (near, far) = tokio::io::duplex(pipe_bytes);
+                let level = CurrentLevel::new(Level::Uncompressed);
+                let mut writer = open(Box::new(near), b"", level.clone());
+                let mut reader = open(Box::new(far), b"", level);
+                let writing = async {
+                    let mut pieces = Vec::from_iter(sent.chunks(700).map(IoSlice::new));
+                    let mut unwritten = &mut pieces[..];
+                    while !unwritten.is_empty() {
+                        let written = writer.write_vectored(unwritten).await.unwrap();
+                        IoSlice::advance_slices(&mut unwritten, written);
+                    }
+                    writer.shutdown().await.unwrap();
+                };
+                let reading = async {
+                    let mut received = vec![0; sent.len()];
+                    for part in received.chunks_mut(333) {
+                        reader.read_exact(part).await.unwrap();
+                    }
+                    received
+                };
+                let ((), received) = tokio::join!(writing, reading);
+                assert!(received == sent, "{pipe_bytes}");
+            }
+        }
+    }
+
+    #[tokio::test]
     async fn part_of_a_block_counts_as_progress() {
         let mut block = Vec::new();
         block::pack(&[7; 1000], Level::Fast, &mut block);
