@@ -29,11 +29,15 @@ const READ_BYTES: usize = 64 * 1024;
 /// The largest block before authentication. It fits the longest `CONNECT` and `INFO`.
 const ANONYMOUS_BLOCK_BYTES: usize = 128 * 1024;
 
+/// The first [`weir_link`](wire::ServerInfo::weir_link) that reads LZ4.
+const VERSION_WITH_LZ4: u64 = 3;
+
 /// Compression settings that a session may change while the stream is in use.
 pub(crate) struct CurrentLevel {
     /// This side's compression level. Changes with the round-trip time and the configuration.
     level: AtomicU8,
     is_anonymous: AtomicBool,
+    peer_reads_lz4: AtomicBool,
 }
 
 impl CurrentLevel {
@@ -41,12 +45,19 @@ impl CurrentLevel {
         Arc::new(CurrentLevel {
             level: AtomicU8::new(level as u8),
             is_anonymous: AtomicBool::new(false),
+            peer_reads_lz4: AtomicBool::new(false),
         })
     }
 
     /// An unauthenticated peer may send only small blocks, because a few bytes can decompress to megabytes.
     pub fn set_anonymous(&self, is_anonymous: bool) {
         self.is_anonymous.store(is_anonymous, Ordering::Relaxed);
+    }
+
+    /// Records the peer's `weir_link`. Until then, this side sends only S2.
+    pub fn set_peer_version(&self, version: u64) {
+        self.peer_reads_lz4
+            .store(version >= VERSION_WITH_LZ4, Ordering::Relaxed);
     }
 
     pub fn get(&self) -> Level {
@@ -188,9 +199,13 @@ impl Codec for Compression {
     fn encode(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
         let bytes = contiguous(pieces, self.next_block_bytes(pieces));
         let output = &mut self.output.bytes;
+        let level = self.level.get();
+        let uses_lz4 = level == Level::Fast && self.level.peer_reads_lz4.load(Ordering::Relaxed);
         let taken = match self.framing {
-            Framing::Blocks => block::pack(&bytes, self.level.get(), output),
-            Framing::S2 => s2::pack(&bytes, self.level.get(), output),
+            Framing::Blocks if uses_lz4 => block::pack_lz4(&bytes, output),
+            Framing::Blocks => block::pack(&bytes, level, output),
+            Framing::S2 if uses_lz4 => s2::pack_lz4(&bytes, output),
+            Framing::S2 => s2::pack(&bytes, level, output),
         };
         self.block_size.record(taken, output.len());
         Ok(taken)
@@ -298,6 +313,49 @@ mod tests {
                 };
                 let ((), received) = tokio::join!(writing, reading);
                 assert!(received == sent, "{pipe_bytes}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn only_the_fast_level_to_a_peer_that_announces_it_uses_lz4() {
+        let text = b"MSG orders.placed 1 5\r\nhello\r\n".repeat(30);
+        // nats-server announces 0, and release 0.4.0 announces 2.
+        for (version, level, uses_lz4) in [
+            (0, Level::Fast, false),
+            (2, Level::Fast, false),
+            (VERSION_WITH_LZ4, Level::Fast, true),
+            (VERSION_WITH_LZ4, Level::Better, false),
+            (VERSION_WITH_LZ4, Level::Uncompressed, false),
+        ] {
+            let mut blocks = Vec::new();
+            let mut chunks = s2::IDENTIFIER.to_vec();
+            if uses_lz4 {
+                block::pack_lz4(&text, &mut blocks);
+                s2::pack_lz4(&text, &mut chunks);
+            } else {
+                block::pack(&text, level, &mut blocks);
+                s2::pack(&text, level, &mut chunks);
+            }
+            type Open = fn(Box<dyn AsyncStream>, &[u8], Arc<CurrentLevel>) -> Compressed;
+            let framings: [(Open, Vec<u8>); 2] =
+                [(Compressed::new, blocks), (Compressed::s2, chunks)];
+            for (open, expected) in framings {
+                let current = CurrentLevel::new(level);
+                current.set_peer_version(version);
+                let (near, mut far) = tokio::io::duplex(4096);
+                let mut writer = open(Box::new(near), b"", current);
+                writer.write_all(&text).await.unwrap();
+                writer.flush().await.unwrap();
+                drop(writer);
+                let mut sent = Vec::new();
+                far.read_to_end(&mut sent).await.unwrap();
+                assert_eq!(sent, expected, "{version} {level:?}");
+
+                let mut reader = open(Box::new(far), &sent, CurrentLevel::new(level));
+                let mut read = vec![0; text.len()];
+                reader.read_exact(&mut read).await.unwrap();
+                assert_eq!(read, text);
             }
         }
     }

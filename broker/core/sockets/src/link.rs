@@ -36,7 +36,7 @@ use crate::{address::split, drive::Next};
 /// The server protocol that includes message tracing.
 pub(crate) const PROTOCOL: i32 = 3;
 /// See [`ServerInfo::weir_link`].
-pub(crate) const VERSION: u64 = 2;
+pub(crate) const VERSION: u64 = 3;
 /// The first version that understands [`Op::Pause`].
 pub(crate) const VERSION_WITH_PAUSES: u64 = 2;
 /// Maximum number of discovered addresses that are kept for one remote.

@@ -79,7 +79,8 @@ pub struct ServerInfo {
     /// Present on a leafnode port, even if empty: nats-server before 2.15 recognises the port by it.
     pub leafnode_urls: Option<Vec<String>>,
     /// The version of Weir's additions to the protocols between servers; 0 for nats-server. Version 2 adds
-    /// [pauses](crate::route::Op::Pause), and is the first that routes announce.
+    /// [pauses](crate::route::Op::Pause), and is the first that routes announce. Version 3 reads
+    /// [LZ4](crate::route::block::pack_lz4) on compressed links.
     pub weir_link: u64,
     /// The most bytes of headers and payload that a hub accepts in one message on this leafnode link.
     pub weir_max_message: Option<usize>,

@@ -331,6 +331,9 @@ impl LeafSession {
             connection.set_account(&mut facts, Some(account.clone()));
             facts.was_admitted = true;
         }
+        if let Some(level) = &self.compression.level {
+            level.set_peer_version(peer.server.weir_link);
+        }
         // Pause notices go only from a hub to a leafnode that dialled it.
         let is_hub = response.is_some() && peer.kind == LinkKind::Spoke;
         let knows_pauses = peer.server.weir_link >= crate::link::VERSION_WITH_PAUSES;

@@ -447,6 +447,9 @@ impl RouteSession {
         self.connection.set_trait(traits::INTRODUCED, true);
         self.connection
             .set_trait(traits::NOTICES, info.link_version >= VERSION_WITH_PAUSES);
+        if let Some(level) = &self.level {
+            level.set_peer_version(info.link_version);
+        }
         // A reload during the handshake did not see this connection.
         self.connection.signal(signal::REAUTHENTICATE);
         self.connection.facts.lock().name = info.server_name.as_str().into();

@@ -1,4 +1,4 @@
-//! What compressed routes carry: blocks, each compressed on its own with S2 or left as it is.
+//! What compressed routes carry: blocks, each compressed on its own with S2 or LZ4, or left as it is.
 //!
 //! A block is `kind: u8, length: u24, checksum: u32` (little endian) and `length` bytes. The checksum is
 //! the CRC-32 of the content before compression.
@@ -19,7 +19,9 @@ const COMPRESSED_BYTES_MIN: usize = 64;
 const LENGTH_BYTES_MAX: usize = 5;
 
 const PLAIN: u8 = 0;
-const COMPRESSED: u8 = 1;
+const S2: u8 = 1;
+/// The size of the content (`u32`, little endian), and one LZ4 block.
+const LZ4: u8 = 2;
 
 thread_local! {
     /// Its tables take up to some megabytes, which would be many if every route had its own.
@@ -49,6 +51,35 @@ pub(super) fn compress_as_snappy(content: &[u8]) -> Option<Vec<u8>> {
     (compressed.len() < content.len()).then_some(compressed)
 }
 
+/// As [`compress`], with LZ4.
+pub(super) fn compress_lz4(content: &[u8]) -> Option<Vec<u8>> {
+    if content.len() < COMPRESSED_BYTES_MIN {
+        return None;
+    }
+    let compressed = lz4_flex::block::compress_prepend_size(content);
+    (compressed.len() < content.len()).then_some(compressed)
+}
+
+/// As [`decompress`], for the result of [`compress_lz4`].
+pub(super) fn decompress_lz4(
+    packed: &[u8],
+    bytes_max: usize,
+    out: &mut Vec<u8>,
+) -> Result<(), Damaged> {
+    let (size, block) = packed.split_first_chunk().ok_or(Damaged)?;
+    let size = u32::from_le_bytes(*size) as usize;
+    if size > bytes_max {
+        return Err(Damaged);
+    }
+    let start = out.len();
+    out.resize(start + size, 0);
+    let content = out.get_mut(start..).unwrap_or_default();
+    match lz4_flex::block::decompress_into(block, content) {
+        Ok(written) if written == size => Ok(()),
+        _ => Err(Damaged),
+    }
+}
+
 /// Appends the content of one S2 block, without any framing, to `out`.
 pub fn decompress(packed: &[u8], bytes_max: usize, out: &mut Vec<u8>) -> Result<(), Damaged> {
     let (size, length_bytes) = minlz::s2::decode_len(packed).map_err(|_| Damaged)?;
@@ -65,15 +96,25 @@ pub fn decompress(packed: &[u8], bytes_max: usize, out: &mut Vec<u8>) -> Result<
 /// Appends one block with the beginning of `bytes` to `out`. Returns how many of them are in it.
 pub fn pack(bytes: &[u8], level: Level, out: &mut Vec<u8>) -> usize {
     let content = bytes.get(..CONTENT_BYTES).unwrap_or(bytes);
-    let compressed = compress(content, level);
+    write_block(content, S2, compress(content, level), out);
+    content.len()
+}
+
+/// Like [`pack`], with LZ4. Only servers with a [`weir_link`](crate::ServerInfo::weir_link) of 3 or more read it.
+pub fn pack_lz4(bytes: &[u8], out: &mut Vec<u8>) -> usize {
+    let content = bytes.get(..CONTENT_BYTES).unwrap_or(bytes);
+    write_block(content, LZ4, compress_lz4(content), out);
+    content.len()
+}
+
+fn write_block(content: &[u8], kind: u8, compressed: Option<Vec<u8>>, out: &mut Vec<u8>) {
     let (kind, packed) = match &compressed {
-        Some(compressed) => (COMPRESSED, compressed.as_slice()),
+        Some(compressed) => (kind, compressed.as_slice()),
         None => (PLAIN, content),
     };
     out.reserve(HEAD_BYTES + packed.len());
     out.extend_from_slice(&encode_head(kind, packed.len(), crc32fast::hash(content)));
     out.extend_from_slice(packed);
-    content.len()
 }
 
 /// The layout is also that of a data chunk in an S2 stream.
@@ -129,7 +170,8 @@ pub fn unpack(
     let start = out.len();
     match kind {
         PLAIN => out.extend_from_slice(packed),
-        COMPRESSED => decompress(packed, content_max, out)?,
+        S2 => decompress(packed, content_max, out)?,
+        LZ4 => decompress_lz4(packed, content_max, out)?,
         _ => return Err(Damaged),
     }
     let content = out.get(start..).unwrap_or_default();
@@ -204,7 +246,18 @@ mod tests {
         // Five bytes that claim to be four gigabytes.
         let claim = b"\x01\x05\x00\x00....\xff\xff\xff\xff\x0f";
         assert_eq!(unpack(claim, usize::MAX, &mut out), Err(Damaged));
+        let claim = b"\x02\x05\x00\x00....\xff\xff\xff\x3f\x00";
+        assert_eq!(unpack(claim, usize::MAX, &mut out), Err(Damaged));
         assert!(out.capacity() < READ_CONTENT_BYTES_MAX);
+    }
+
+    #[test]
+    fn lz4_must_fill_the_size_that_it_claims() {
+        let mut packed = compress_lz4(&[0; 200]).unwrap();
+        for claimed in [199, 201] {
+            packed[0] = claimed;
+            assert_eq!(decompress_lz4(&packed, 1000, &mut Vec::new()), Err(Damaged));
+        }
     }
 
     proptest! {
@@ -217,12 +270,15 @@ mod tests {
                 .iter()
                 .flat_map(|(byte, times)| (0..*times).map(move |n| byte.wrapping_add((n % 7) as u8)))
                 .collect();
+            let mut packed = Vec::new();
+            prop_assert_eq!(pack_lz4(&content, &mut packed), content.len());
+            prop_assert_eq!(unpack_all(&packed), Ok(content.clone()));
             prop_assert_eq!(unpack_all(&pack_all(&content, level)), Ok(content));
         }
 
         #[test]
         fn any_bytes_are_read_or_refused(
-            kind in 0u8..3,
+            kind in 0u8..4,
             bytes in proptest::collection::vec(any::<u8>(), 0..300),
         ) {
             let mut block = vec![kind, bytes.len() as u8, (bytes.len() >> 8) as u8, 0, 0, 0, 0, 0];

@@ -25,6 +25,8 @@ const CHECKSUM_BYTES: usize = 4;
 
 const COMPRESSED: u8 = 0x00;
 const PLAIN: u8 = 0x01;
+/// A data chunk as in [`block::pack_lz4`]. S2 reserves this kind, so only links between Weir servers carry it.
+const LZ4: u8 = 0x4c;
 
 /// The kind of a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,14 +84,21 @@ pub fn plain_content(bytes: &[u8], content_max: usize) -> Option<&[u8]> {
 /// Appends one chunk with the beginning of `bytes` to `out`. Returns how many of them are in it.
 pub fn pack(bytes: &[u8], level: Level, out: &mut impl BufMut) -> usize {
     let content = bytes.get(..CONTENT_BYTES).unwrap_or(bytes);
-    write_data(content, block::compress(content, level), out);
+    write_data(content, COMPRESSED, block::compress(content, level), out);
+    content.len()
+}
+
+/// Like [`block::pack_lz4`], for a chunk.
+pub fn pack_lz4(bytes: &[u8], out: &mut impl BufMut) -> usize {
+    let content = bytes.get(..CONTENT_BYTES).unwrap_or(bytes);
+    write_data(content, LZ4, block::compress_lz4(content), out);
     content.len()
 }
 
 /// Appends all of `bytes` to `out`, in chunks that readers of Snappy understand too.
 pub fn pack_as_snappy(bytes: &[u8], out: &mut impl BufMut) {
     for content in bytes.chunks(SNAPPY_CONTENT_BYTES) {
-        write_data(content, block::compress_as_snappy(content), out);
+        write_data(content, COMPRESSED, block::compress_as_snappy(content), out);
     }
 }
 
@@ -100,9 +109,9 @@ pub fn snappy_stream(bytes: &[u8]) -> Vec<u8> {
     stream
 }
 
-fn write_data(content: &[u8], compressed: Option<Vec<u8>>, out: &mut impl BufMut) {
+fn write_data(content: &[u8], kind: u8, compressed: Option<Vec<u8>>, out: &mut impl BufMut) {
     let (kind, packed) = match &compressed {
-        Some(compressed) => (COMPRESSED, compressed.as_slice()),
+        Some(compressed) => (kind, compressed.as_slice()),
         None => (PLAIN, content),
     };
     let length = CHECKSUM_BYTES + packed.len();
@@ -131,14 +140,25 @@ pub fn read_data(
     content_max: usize,
     out: &mut Vec<u8>,
 ) -> Result<(), Corruption> {
+    let kind = if is_compressed { COMPRESSED } else { PLAIN };
+    read_body(body, kind, content_max, out)
+}
+
+fn read_body(
+    body: &[u8],
+    kind: u8,
+    content_max: usize,
+    out: &mut Vec<u8>,
+) -> Result<(), Corruption> {
     let (expected, packed) = body
         .split_first_chunk::<CHECKSUM_BYTES>()
         .ok_or(Corruption::Length)?;
     let start = out.len();
-    match is_compressed {
-        true => block::decompress(packed, content_max, out).map_err(|_| Corruption::Block)?,
-        false if packed.len() <= content_max => out.extend_from_slice(packed),
-        false => return Err(Corruption::Length),
+    match kind {
+        COMPRESSED => block::decompress(packed, content_max, out).map_err(|_| Corruption::Block)?,
+        LZ4 => block::decompress_lz4(packed, content_max, out).map_err(|_| Corruption::Block)?,
+        _ if packed.len() <= content_max => out.extend_from_slice(packed),
+        _ => return Err(Corruption::Length),
     }
     match checksum(out.get(start..).unwrap_or_default()) == u32::from_le_bytes(*expected) {
         true => Ok(()),
@@ -157,13 +177,16 @@ pub fn unpack(
         return Ok(None);
     };
     let content_max = content_max.min(CONTENT_BYTES_MAX);
-    if length > CHECKSUM_BYTES + content_max || kind == Kind::Reserved {
+    let is_lz4 = bytes.starts_with(&[LZ4]);
+    if length > CHECKSUM_BYTES + content_max || (kind == Kind::Reserved && !is_lz4) {
         return Err(Damaged);
     }
     let Some(body) = bytes.get(HEAD_BYTES..HEAD_BYTES + length) else {
         return Ok(None);
     };
-    if let Kind::Data { is_compressed } = kind {
+    if is_lz4 {
+        read_body(body, LZ4, content_max, out).map_err(|_| Damaged)?;
+    } else if let Kind::Data { is_compressed } = kind {
         read_data(body, is_compressed, content_max, out).map_err(|_| Damaged)?;
     }
     Ok(Some(HEAD_BYTES + length))
@@ -249,6 +272,33 @@ mod tests {
                 let mut corrupt = bytes.clone();
                 corrupt[position] ^= 1;
                 assert_eq!(read(&corrupt, usize::MAX), None, "{position}");
+            }
+        }
+    }
+
+    #[test]
+    fn lz4_is_bounded_and_verified_in_both_framings() {
+        let content = &text()[..9000];
+        let mut chunk = Vec::new();
+        pack_lz4(content, &mut chunk);
+        assert_eq!(read_head(&chunk).unwrap().0, Kind::Reserved);
+        let mut packed = Vec::new();
+        block::pack_lz4(content, &mut packed);
+
+        type Unpack = fn(&[u8], usize, &mut Vec<u8>) -> Result<Option<usize>, Damaged>;
+        let readers: [(Unpack, Vec<u8>); 2] = [(unpack, chunk), (block::unpack, packed)];
+        for (read, bytes) in readers {
+            assert!(bytes.len() < content.len() / 2);
+            let mut out = Vec::new();
+            assert_eq!(read(&bytes, content.len() - 1, &mut out), Err(Damaged));
+            assert_eq!(out.capacity(), 0);
+            assert_eq!(read(&bytes, content.len(), &mut out), Ok(Some(bytes.len())));
+            assert!(out == content);
+            for position in HEAD_BYTES..20 {
+                let mut corrupt = bytes.clone();
+                corrupt[position] ^= 1;
+                let found = read(&corrupt, usize::MAX, &mut Vec::new());
+                assert_eq!(found, Err(Damaged), "{position}");
             }
         }
     }
