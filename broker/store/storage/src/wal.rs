@@ -322,6 +322,11 @@ impl Wal {
         self.core.options.sync != SyncPolicy::Always
     }
 
+    /// Whether appends wait for fsyncs, and these have been slow lately.
+    pub fn waits_for_slow_disk(&self) -> bool {
+        !self.has_sync_interval() && self.core.has_slow_syncs.load(Ordering::Relaxed)
+    }
+
     /// Starts a commit if any record waits for one.
     pub fn commit_soon(&self) {
         let shared = self.core.shared.lock();

@@ -319,6 +319,12 @@ impl Group {
         matches!(self.driver, Driver::Replicated(_))
     }
 
+    /// Whether this server's slow disk, rather than its CPU, decides how long a commit takes.
+    pub fn waits_for_slow_disk(&self) -> bool {
+        let home = self.home.upgrade();
+        home.is_some_and(|home| home.options.wal.waits_for_slow_disk())
+    }
+
     /// Whether the group has stopped here: it was shut down, or its log or machine failed.
     pub fn is_stopped(&self) -> bool {
         self.stop().is_raised()

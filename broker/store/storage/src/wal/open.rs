@@ -223,6 +223,7 @@ fn assemble(
         wake_write_ahead: Condvar::new(),
         wake_upkeep: Condvar::new(),
         is_full: false.into(),
+        has_slow_syncs: false.into(),
         is_ahead_of_checkpoints: false.into(),
         options,
         store,

@@ -1,5 +1,6 @@
 //! The second stage of a commit: makes what is written durable, while the next batches are written.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::MutexGuard;
@@ -10,6 +11,8 @@ use super::{Error, SyncPolicy};
 
 /// The number of syncs over which their duration is averaged.
 const SYNCS_REMEMBERED: u32 = 8;
+/// A local SSD syncs faster than this, and a network volume usually does not.
+const SLOW_SYNC: Duration = Duration::from_millis(1);
 
 /// The guard of [`Core::sync_turn`].
 pub(super) type SyncTurn<'a> = MutexGuard<'a, ()>;
@@ -66,6 +69,8 @@ impl Core {
         let mut shared = self.shared.lock();
         shared.check_intact()?;
         writer.note_synced(&active, took);
+        let is_slow = writer.usual_sync > SLOW_SYNC;
+        self.has_slow_syncs.store(is_slow, Ordering::Relaxed);
         let ended = writer.previous.drain(..previous.len());
         shared.unsynced_endings.extend(ended.map(|it| it.number));
         shared.provisional -= previous.len();

@@ -175,9 +175,11 @@ fn who_rests_syncs_himself_while_that_is_quick_and_for_him_alone() {
     assert!(!is_synced_at_once(), "others may have something to sync");
     log.set_state_lazy(1, "committed".into()).unwrap();
     assert!(is_synced_at_once());
+    assert!(!wal.waits_for_slow_disk());
     look.store(10_000, Ordering::Relaxed);
     assert!(is_synced_at_once(), "it was quick before");
     assert!(!is_synced_at_once(), "the disk is slow now");
+    assert!(wal.waits_for_slow_disk());
 }
 
 #[test]

@@ -39,6 +39,8 @@ pub(super) struct Core {
     /// Lock-free copies of the flags in `shared` that every proposal checks.
     pub is_full: AtomicBool,
     pub is_ahead_of_checkpoints: AtomicBool,
+    /// See [`Wal::waits_for_slow_disk`](super::Wal::waits_for_slow_disk).
+    pub has_slow_syncs: AtomicBool,
     pub claims: Claims,
     pub erasures: Erasures,
     pub options: Arc<Options>,

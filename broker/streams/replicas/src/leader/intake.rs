@@ -18,8 +18,8 @@ use crate::turns::{BYTES_PER_MESSAGE, Turns};
 const INTERACTIVE_MESSAGES_MAX: usize = 4;
 /// A small batch is held while this many commands are in flight. Up to this many publishers never wait for each other.
 const PIPELINED_COMMANDS: usize = 2;
-/// The longest hold, so that distant replicas or a slow disk do not add a second wait of their own length.
-const HOLD_MAX: Duration = Duration::from_millis(4);
+/// The longest hold, so that distant replicas do not add a second wait of their own length.
+const HOLD_MAX: Duration = Duration::from_millis(2);
 /// If batches are further apart than this, another connection is unlikely to have a publish ready.
 const BUSY_GAP_MAX: Duration = Duration::from_millis(1);
 
@@ -94,9 +94,11 @@ impl Intake {
     }
 }
 
-/// A single server holds nothing: its commands are cheap, and share an fsync anyway.
+/// A single server holds nothing: its commands are cheap, and share an fsync anyway. Nor does one with a slow disk,
+/// where a held batch would miss the next fsync.
 fn has_full_pipeline(replica: &Replica) -> bool {
-    replica.group().is_some_and(Group::is_replicated)
+    let gains_by_holding = |group: &Group| group.is_replicated() && !group.waits_for_slow_disk();
+    replica.group().is_some_and(gains_by_holding)
         && replica.has_publish_commands_in_flight(PIPELINED_COMMANDS)
 }
 
