@@ -283,9 +283,11 @@ mod tests {
         );
     }
 
+    /// The constructor of either framing.
+    type Open = fn(Box<dyn AsyncStream>, &[u8], Arc<CurrentLevel>) -> Compressed;
+
     #[tokio::test]
     async fn uncompressed_pieces_survive_partial_writes_and_reads() {
-        type Open = fn(Box<dyn AsyncStream>, &[u8], Arc<CurrentLevel>) -> Compressed;
         let framings: [Open; 2] = [Compressed::new, Compressed::s2];
         let sent = Vec::from_iter((0..=250_u8).cycle().take(20_000));
         for open in framings {
@@ -337,7 +339,6 @@ mod tests {
                 block::pack(&text, level, &mut blocks);
                 s2::pack(&text, level, &mut chunks);
             }
-            type Open = fn(Box<dyn AsyncStream>, &[u8], Arc<CurrentLevel>) -> Compressed;
             let framings: [(Open, Vec<u8>); 2] =
                 [(Compressed::new, blocks), (Compressed::s2, chunks)];
             for (open, expected) in framings {

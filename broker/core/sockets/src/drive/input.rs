@@ -21,12 +21,12 @@ use super::{
     Driver, Next, Protocol, SMALL_READ_BYTES, Step, Turn, memory::Grant, socket::read_some,
 };
 
-/// Time between two attempts to reserve that memory.
+/// Time between two attempts to reserve the memory for a long operation.
 const MEMORY_RETRY: Duration = Duration::from_millis(20);
 /// Operations longer than this are gathered in a buffer of their own size. That costs a read and a write for the one
 /// operation, whereas the start of a shorter one is copied for each read.
 const GATHER_BYTES: usize = 64 * 1024;
-/// The same while reads are small, and so many.
+/// Replaces [`GATHER_BYTES`] while reads are small, because an operation then takes more reads, and so more copies.
 const GATHER_BYTES_WITH_SMALL_READS: usize = 16 * 1024;
 
 thread_local! {

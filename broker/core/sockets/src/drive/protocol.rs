@@ -40,7 +40,8 @@ pub(crate) trait Protocol: Send {
     fn end(&mut self);
     /// Whether this connection is stalled when its subscribers are far behind.
     fn stalls_on_slow_consumers(&self) -> bool;
-    /// Handles events that do not come from the socket; see [`routing::connection::signal::EVENTS`]. Returns whether reading is paused.
+    /// Handles events that do not come from the socket; see [`routing::connection::signal::EVENTS`].
+    /// Returns whether reading is paused.
     fn events(&mut self) -> bool {
         false
     }
