@@ -110,7 +110,8 @@ impl Registry {
         replicas
     }
 
-    /// A query that cannot read the store's index stops its replica, although it changes nothing.
+    /// Queues the replicas that may have failed in a read for the census. A query that cannot read the store's index
+    /// stops its replica, but counts as no change, so the census would miss it.
     fn note_failed_reads(&self) {
         // A concurrent report must wait until the replicas that are taken here are queued for the census.
         let _census = self.census.lock();

@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use consensus::Group;
 use tokio::time::Instant;
 
 use super::inbox::Inbox;
@@ -16,9 +15,10 @@ use crate::turns::{BYTES_PER_MESSAGE, Turns};
 
 /// If at most this many publishes reach an idle stream, their publishers are assumed to wait for each ack.
 const INTERACTIVE_MESSAGES_MAX: usize = 4;
-/// A small batch is held while this many commands are in flight. Up to this many publishers never wait for each other.
+/// A small batch is held while this many commands are in flight. So if at most this many publishers each wait for their
+/// ack, none of them is ever held.
 const PIPELINED_COMMANDS: usize = 2;
-/// The longest hold, so that distant replicas do not add a second wait of their own length.
+/// The longest hold. Without a limit, a publish could wait for two round trips to distant replicas instead of one.
 const HOLD_MAX: Duration = Duration::from_millis(2);
 /// If batches are further apart than this, another connection is unlikely to have a publish ready.
 const BUSY_GAP_MAX: Duration = Duration::from_millis(1);
@@ -76,7 +76,7 @@ impl Intake {
             return Some(batch);
         }
         if !contention.affects(share.account(), now) {
-            if !is_idle && inbox.may_hold_batch() && has_full_pipeline(replica) {
+            if !is_idle && inbox.may_hold_batch() && gains_by_holding(replica) {
                 self.held_until = continue_hold(held_until, now);
             }
             return self.held_until.is_none().then(|| inbox.take_batch());
@@ -94,12 +94,16 @@ impl Intake {
     }
 }
 
+/// Whether a small batch should wait for the commands in flight.
+///
 /// A single server holds nothing: its commands are cheap, and share an fsync anyway. Nor does one with a slow disk,
 /// where a held batch would miss the next fsync.
-fn has_full_pipeline(replica: &Replica) -> bool {
-    let gains_by_holding = |group: &Group| group.is_replicated() && !group.waits_for_slow_disk();
-    replica.group().is_some_and(gains_by_holding)
-        && replica.has_publish_commands_in_flight(PIPELINED_COMMANDS)
+fn gains_by_holding(replica: &Replica) -> bool {
+    replica.group().is_some_and(|group| {
+        group.is_replicated()
+            && !group.waits_for_slow_disk()
+            && replica.has_publish_commands_in_flight(PIPELINED_COMMANDS)
+    })
 }
 
 /// The deadline of a hold that begins or continues now. `None` once it has passed.
