@@ -9,7 +9,8 @@ use std::time::Duration;
 const STREAMS_MAX: usize = 8;
 /// The limit on the stored size of a batch. A larger stream is staged alone.
 const BYTES_MAX: u64 = 256 * 1024;
-/// With the burst of one second, a batch that is this quick used at most 1.5 s of a rate limit, so the next needs at most 3 s.
+/// A rate limit allows a burst of one second. So a batch that ends within this time has sent at most what the limit
+/// allows in 1.5 s, and one of twice its size takes at most 3 s.
 const QUICK: Duration = Duration::from_millis(500);
 
 /// The limits of the next batch. By default, it has one stream.
