@@ -234,6 +234,11 @@ impl Stream {
         std::iter::once(&self.index).chain(segments)
     }
 
+    /// Its size in the repository, which is about that of its transfer.
+    pub(crate) fn stored_bytes(&self) -> u64 {
+        self.objects().map(|object| object.bytes).sum()
+    }
+
     /// `ACCOUNT/STREAM`.
     pub fn label(&self) -> String {
         format!("{}/{}", self.account, self.name)

@@ -15,6 +15,7 @@
 //! Start at [`mod@format`].
 
 mod account;
+mod batches;
 mod capture;
 mod catalog;
 mod checks;

@@ -1,6 +1,5 @@
 //! A restore: [`Restore::prepare`] verifies the backup and makes a [`Plan`], and only [`Restore::run`] changes streams.
 
-mod batches;
 mod capacity;
 mod eviction;
 mod joint;

@@ -14,11 +14,11 @@ use client::snapshot::{self, Merge, Upload};
 use futures::future::{join_all, try_join_all};
 use serde_json::Value;
 
-use super::batches::BatchLimits;
 use super::live::{GOT_MESSAGES, is_used};
 use super::plan::Step;
 use super::{Restore, mqtt, uploads};
 use crate::account::StreamInfo;
+use crate::batches::BatchLimits;
 use crate::replay;
 
 const UNCHANGED: &str = "the live streams are unchanged";
@@ -109,7 +109,7 @@ impl<'a> Restore<'a> {
         steps: &[&'s Step<'a>],
         adapt: &impl Fn(&mut Value),
     ) -> Result<Vec<Staged<'s, 'a>>> {
-        let sizes = Vec::from_iter(steps.iter().map(|step| stored_bytes(step)));
+        let sizes = Vec::from_iter(steps.iter().map(|step| step.stream.stored_bytes()));
         let mut limits = BatchLimits::default();
         let mut all = Vec::new();
         while all.len() < steps.len() {
@@ -220,11 +220,6 @@ impl<'a> Restore<'a> {
         let saved = self.safety.stream(step.account, &step.stream.name)?;
         Some(saved.last_seq)
     }
-}
-
-/// The size of a stream in the repository, which is about that of its transfer.
-fn stored_bytes(step: &Step<'_>) -> u64 {
-    step.stream.objects().map(|object| object.bytes).sum()
 }
 
 /// Freezes the live stream, if there is one. Unless it was approved for replacement or is merged, it must be empty.

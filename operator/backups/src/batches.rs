@@ -15,7 +15,7 @@ const QUICK: Duration = Duration::from_millis(500);
 
 /// The limits of the next batch. By default, it has one stream.
 #[derive(Clone, Copy, Default)]
-pub(super) struct BatchLimits {
+pub(crate) struct BatchLimits {
     streams: usize,
     bytes: u64,
 }
