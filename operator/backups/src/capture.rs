@@ -164,7 +164,7 @@ pub(crate) async fn capture(
     account: &Account,
     name: &str,
     mut stored: Stored,
-    uploads: &mut Uploads,
+    uploads: &Uploads,
 ) -> Result<Option<Captured>> {
     let label = format!("{}/{name}", account.name);
     let (mut failures, mut catch_ups) = (0, 0);
@@ -292,7 +292,7 @@ async fn finish(
         taken_ns,
         ..
     }: Files,
-    uploads: &mut Uploads,
+    uploads: &Uploads,
 ) -> Result<Stream> {
     let Stored {
         created,
@@ -335,7 +335,7 @@ async fn pass(
     account: &Account,
     name: &str,
     stored: &mut Stored,
-    uploads: &mut Uploads,
+    uploads: &Uploads,
     skips_lost: bool,
 ) -> Result<Outcome> {
     let (info, mut chunks) = match begin(account, name, stored.through_seq, skips_lost).await {
@@ -416,7 +416,7 @@ async fn pass(
 async fn is_stored(
     message: Option<&Entry>,
     segments: &[Segment],
-    uploads: &mut Uploads,
+    uploads: &Uploads,
 ) -> Result<bool> {
     let Some(message) = message else {
         return Ok(true);
@@ -560,7 +560,7 @@ impl OpenSegment {
     async fn upload(
         mut self,
         reader: &mut BackupReader,
-        uploads: &mut Uploads,
+        uploads: &Uploads,
     ) -> Result<Option<Segment>> {
         if self.messages == 0 {
             return Ok(None);

@@ -71,7 +71,7 @@ async fn create_locked(
     mut request: Request,
 ) -> Result<Manifest> {
     let (id, started_ns) = (new_id(), now_ns());
-    let mut uploads = Uploads::begin(repository, &id, &request.series, &request.source).await?;
+    let uploads = Uploads::begin(repository, &id, &request.series, &request.source).await?;
     let (mut parents, position) = previous_streams(repository, &request).await?;
     let (mut found, mut missing) = survey(accounts, &mut request, &parents).await;
     ensure!(
@@ -88,7 +88,7 @@ async fn create_locked(
     let scrubbed = scrub(repository, &parents, &position).await?;
     let mut attempts = 1..ATTEMPTS_MAX;
     let mut streams = loop {
-        let (streams, unread) = read_streams(repository, &found, &parents, &mut uploads).await?;
+        let (streams, unread) = read_streams(repository, &found, &parents, &uploads).await?;
         // List the streams again, to detect a dead-letter stream or a copy that was added meanwhile. Skip that if
         // something was unreadable, because an unresponsive account would only cause a delay.
         let (now, unsurveyed) = match unread.is_empty() {
@@ -107,7 +107,7 @@ async fn create_locked(
             ));
             break streams;
         }
-        uploads.wait_until(0).await?;
+        uploads.flush().await?;
         missing.retain(|it| !unsurveyed.iter().any(|other| other.is_same_part(it)));
         missing.extend(unsurveyed);
         (found, parents) = (
@@ -126,7 +126,7 @@ async fn create_locked(
         Some(sealed) => Some(uploads.add(sealed.into()).await?),
         None => None,
     };
-    uploads.wait_until(0).await?;
+    let written_bytes = uploads.flush().await?;
     streams.sort_by_cached_key(Stream::label);
     let manifest = Manifest {
         id,
@@ -139,7 +139,7 @@ async fn create_locked(
         missing,
         started_ns,
         finished_ns: now_ns(),
-        written_bytes: uploads.bytes,
+        written_bytes,
         keys,
         streams,
         policies,

@@ -148,10 +148,9 @@ impl Import {
     }
 
     pub async fn commit(mut self) -> Result<Manifest> {
-        self.uploads.wait_until(0).await?;
+        self.manifest.written_bytes = self.uploads.flush().await?;
         self.manifest.streams.sort_by_cached_key(Stream::label);
         self.manifest.finished_ns = now_ns();
-        self.manifest.written_bytes = self.uploads.bytes;
         crate::create::commit(&self.repository, self.manifest).await
     }
 }

@@ -353,15 +353,39 @@ fn refused(id: &str) -> String {
     format!("backup {id} is unusable")
 }
 
-/// Writes the objects of one backup in the background.
+/// Writes the objects of one backup in the background. Streams that are read concurrently share its limits.
 pub(crate) struct Uploads {
     repository: Repository,
     id: String,
+    state: Mutex<UploadState>,
+}
+
+#[derive(Default)]
+struct UploadState {
     count: u64,
+    bytes: u64,
     running: JoinSet<Result<()>>,
-    pub bytes: u64,
-    /// An upload has failed, so no stream of this backup is safe.
-    pub has_failed: bool,
+    /// The error of the upload that has failed. Every later wait repeats it, because the caller that got it first may
+    /// not be the one whose object is missing.
+    failure: Option<String>,
+}
+
+impl UploadState {
+    /// Waits until at most `running_max` uploads are running.
+    async fn wait_until(&mut self, running_max: usize) -> Result<()> {
+        if let Some(failure) = &self.failure {
+            bail!("{failure}");
+        }
+        while self.running.len() > running_max
+            && let Some(joined) = self.running.join_next().await
+        {
+            if let Err(error) = joined.unwrap_or_else(|error| Err(error.into())) {
+                self.failure = Some(format!("{error:#}"));
+                return Err(error);
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Uploads {
@@ -376,26 +400,24 @@ impl Uploads {
         Ok(Uploads {
             repository: repository.clone(),
             id: id.to_owned(),
-            count: 0,
-            running: JoinSet::new(),
-            bytes: 0,
-            has_failed: false,
+            state: Mutex::default(),
         })
     }
 
-    pub async fn add(&mut self, content: Bytes) -> Result<Object> {
+    pub async fn add(&self, content: Bytes) -> Result<Object> {
         let uploads_max = match content.len() <= SMALL_OBJECT_BYTES {
             true => SMALL_UPLOADS_MAX,
             false => TRANSFERS_MAX,
         };
-        self.wait_until(uploads_max - 1).await?;
-        self.count += 1;
-        let name = format!("{DATA}/{}/{:08}", self.id, self.count);
+        let mut state = self.state.lock().await;
+        state.wait_until(uploads_max - 1).await?;
+        state.count += 1;
+        let name = format!("{DATA}/{}/{:08}", self.id, state.count);
         let content: Bytes = match &self.repository.cipher {
             Some(cipher) => cipher.encrypt(name.as_bytes(), content.into())?.into(),
             None => content,
         };
-        self.bytes += content.len() as u64;
+        state.bytes += content.len() as u64;
         let object = Object {
             name,
             bytes: content.len() as u64,
@@ -403,7 +425,7 @@ impl Uploads {
             is_encrypted: self.repository.encrypts(),
         };
         let (store, name) = (self.repository.store.clone(), object.name.clone());
-        self.running.spawn(async move {
+        state.running.spawn(async move {
             let written = store.put(&name, content).await;
             written.with_context(|| format!("cannot write {name}"))
         });
@@ -411,22 +433,23 @@ impl Uploads {
     }
 
     /// Like [`Repository::message`], but the segment may still be uploading, and an unreadable one has no messages.
-    pub async fn message(&mut self, segments: &[Segment], seq: u64) -> Result<Option<Entry>> {
+    pub async fn message(&self, segments: &[Segment], seq: u64) -> Result<Option<Entry>> {
         if segment_of(segments, seq).is_some_and(|it| it.object.name.contains(&self.id)) {
-            self.wait_until(0).await?;
+            self.flush().await?;
         }
         Ok(self.repository.message(segments, seq).await.unwrap_or(None))
     }
 
-    /// Waits until at most `running_max` uploads are running.
-    pub async fn wait_until(&mut self, running_max: usize) -> Result<()> {
-        while self.running.len() > running_max
-            && let Some(outcome) = self.running.join_next().await
-        {
-            self.has_failed |= !matches!(outcome, Ok(Ok(())));
-            outcome??;
-        }
-        Ok(())
+    /// Waits for all uploads. Returns the number of bytes that were written so far.
+    pub async fn flush(&self) -> Result<u64> {
+        let mut state = self.state.lock().await;
+        state.wait_until(0).await?;
+        Ok(state.bytes)
+    }
+
+    /// Whether an upload has failed, so that no stream of this backup is safe.
+    pub async fn has_failed(&self) -> bool {
+        self.state.lock().await.failure.is_some()
     }
 }
 
@@ -439,7 +462,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let options = cloud_storage::Options::new(format!("file://{}", directory.path().display()));
         let repository = Repository::open(&options, None).unwrap();
-        let mut uploads = Uploads::begin(&repository, "id", "", "").await.unwrap();
+        let uploads = Uploads::begin(&repository, "id", "", "").await.unwrap();
         for (bytes, expected) in [
             (SMALL_OBJECT_BYTES, SMALL_UPLOADS_MAX),
             (SMALL_OBJECT_BYTES + 1, TRANSFERS_MAX),
@@ -447,10 +470,41 @@ mod tests {
             for _ in 0..=expected {
                 uploads.add(vec![0_u8; bytes].into()).await.unwrap();
             }
-            assert_eq!(uploads.running.len(), expected);
+            assert_eq!(uploads.state.lock().await.running.len(), expected);
         }
-        uploads.wait_until(0).await.unwrap();
+        uploads.flush().await.unwrap();
         let written = repository.sizes().await.unwrap();
-        assert_eq!(written.len() as u64, uploads.count);
+        assert_eq!(written.len() as u64, uploads.state.lock().await.count);
+    }
+
+    #[tokio::test]
+    async fn concurrent_uploads_keep_their_own_objects() {
+        let directory = tempfile::tempdir().unwrap();
+        let options = cloud_storage::Options::new(format!("file://{}", directory.path().display()));
+        let repository = Repository::open(&options, None).unwrap();
+        let uploads = Uploads::begin(&repository, "id", "", "").await.unwrap();
+        let count = 2 * SMALL_UPLOADS_MAX;
+        let additions = (0..count).map(|number| uploads.add(vec![number as u8].into()));
+        let objects = futures::future::try_join_all(additions).await.unwrap();
+        assert_eq!(uploads.flush().await.unwrap(), count as u64);
+        for (number, object) in objects.iter().enumerate() {
+            assert_eq!(repository.read(object).await.unwrap(), vec![number as u8]);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_failed_upload_fails_every_later_caller() {
+        let directory = tempfile::tempdir().unwrap();
+        let options = cloud_storage::Options::new(format!("file://{}", directory.path().display()));
+        let repository = Repository::open(&options, None).unwrap();
+        let uploads = Uploads::begin(&repository, "id", "", "").await.unwrap();
+        // A file is in the way of the objects' directory.
+        std::fs::write(directory.path().join(DATA), "").unwrap();
+        uploads.add("first".into()).await.unwrap();
+        let first = uploads.flush().await.unwrap_err();
+        assert!(uploads.has_failed().await);
+        let repeated = uploads.flush().await.unwrap_err();
+        assert_eq!(format!("{repeated:#}"), format!("{first:#}"));
+        assert!(uploads.add("second".into()).await.is_err());
     }
 }

@@ -49,7 +49,7 @@ pub(crate) async fn read_streams(
     repository: &Repository,
     found: &[Surveyed<'_>],
     parents: &HashMap<String, Stream>,
-    uploads: &mut Uploads,
+    uploads: &Uploads,
 ) -> Result<(Vec<Stream>, Vec<Missing>)> {
     let mut reading = Reading::new(&nodes(found));
     let (mut saved, mut first_round) = (Saved::default(), None);
@@ -78,7 +78,7 @@ pub(crate) async fn read_streams(
                 continue;
             }
             (Some(earlier), _) => {
-                uploads.wait_until(0).await?;
+                uploads.flush().await?;
                 (
                     Stored::extending(repository, earlier).await?,
                     earlier.last_seq - earlier.messages,
@@ -113,7 +113,7 @@ pub(crate) async fn read_streams(
                 shortfall.into_iter().for_each(|it| saved.lacks(at, it));
             }
             Ok(None) => say(&label, "deleted during the backup"),
-            Err(error) if uploads.has_failed => return Err(error),
+            Err(error) if uploads.has_failed().await => return Err(error),
             Err(error) => {
                 say(&label, format_args!("failed: {error:#}"));
                 saved.lacks(at, format!("{error:#}"));

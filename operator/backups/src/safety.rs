@@ -159,7 +159,7 @@ impl Safety {
     ) -> Result<Manifest> {
         let (mut manifest, id) = (self.manifest.clone(), new_id());
         let series = protected_series(&manifest.series).unwrap_or_default();
-        let mut uploads = Uploads::begin(repository, &id, series, &manifest.source).await?;
+        let uploads = Uploads::begin(repository, &id, series, &manifest.source).await?;
         if self.id().is_none() {
             if let Some((account, _)) = streams.first() {
                 manifest.owner = Some(Owner {
@@ -174,7 +174,7 @@ impl Safety {
             let label = format!("{}/{name}", account.name);
             let parent = self.stream(account, name).unwrap_or(earlier);
             let base = Stored::read(repository, parent).await;
-            let saved = capture(account, name, base, &mut uploads).await;
+            let saved = capture(account, name, base, &uploads).await;
             let saved = saved.with_context(|| format!("stream {label}"))?;
             if let Some(Captured {
                 stream, shortfall, ..
@@ -194,14 +194,13 @@ impl Safety {
                 manifest.streams.push(stream);
             }
         }
-        uploads.wait_until(0).await?;
+        manifest.written_bytes += uploads.flush().await?;
         if self.id().is_none()
             && let Some(owner) = &manifest.owner
         {
             manifest.series = series_for(repository, &manifest, &owner.origin).await?;
         }
         manifest.selection = Some(Selection::held_by(&manifest));
-        manifest.written_bytes += uploads.bytes;
         manifest.finished_ns = now_ns();
         repository.commit(&mut manifest).await?;
         Ok(manifest)
