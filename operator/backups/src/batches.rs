@@ -1,13 +1,14 @@
-//! Decides how many streams a restore stages at once. Pure.
+//! Decides how many streams are staged or read at once. Pure.
 //!
-//! A small stream mostly waits for fsyncs, which concurrent ones share. But servers give a restore up after about 4 s
-//! of silence, and a rate limit makes concurrent streams wait for each other. So a batch is at most twice as large as
-//! the one before it, which must have been quick.
+//! A small stream mostly waits for responses and fsyncs, and concurrent ones share those waits. But servers give a
+//! transfer up after about 4 s of silence, and a rate limit makes concurrent streams wait for each other. So a batch is
+//! at most twice as large as the one before it, which must have been quick.
 
 use std::time::Duration;
 
+/// It is below the number of snapshots that a broker sends to one account at once.
 const STREAMS_MAX: usize = 8;
-/// The limit on the stored size of a batch. A larger stream is staged alone.
+/// The limit on the size of a batch. A larger stream is transferred alone.
 const BYTES_MAX: u64 = 256 * 1024;
 /// A rate limit allows a burst of one second. So a batch that ends within this time has sent at most what the limit
 /// allows in 1.5 s, and one of twice its size takes at most 3 s.

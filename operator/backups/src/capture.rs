@@ -159,6 +159,26 @@ pub(crate) struct Captured {
     pub has_redriven: bool,
 }
 
+/// The size that a stream counts for in a batch. Reading it transfers its live messages, and reads objects of `parent`.
+pub(crate) fn batch_bytes(live_bytes: u64, parent: Option<&Stream>) -> u64 {
+    live_bytes.max(parent.map_or(0, Stream::stored_bytes))
+}
+
+/// Reads a stream, and builds on its `parent` in an earlier backup. Returns `None` if it does not exist any more.
+pub(crate) async fn capture_after(
+    repository: &Repository,
+    account: &Account,
+    name: &str,
+    parent: Option<&Stream>,
+    uploads: &Uploads,
+) -> Result<Option<Captured>> {
+    let stored = match parent {
+        Some(parent) => Stored::read(repository, parent).await,
+        None => Stored::default(),
+    };
+    capture(account, name, stored, uploads).await
+}
+
 /// Returns `None` if the stream does not exist any more.
 pub(crate) async fn capture(
     account: &Account,

@@ -149,7 +149,7 @@ impl<'a> Restore<'a> {
                     .stream(step.account, &step.stream.name)
                     .is_none()
         });
-        let unsaved: Vec<_> = unsaved.map(|step| (step.account, &step.stream)).collect();
+        let unsaved: Vec<_> = unsaved.map(Step::as_live).collect();
         let saved = self.safety.save(self.repository, &unsaved).await;
         saved.with_context(|| self.unchanged())?;
         for (account, saved) in &mut self.policies {

@@ -3,10 +3,14 @@
 //! It has a series of its own, so that it is never restored by default, and expires with the series that was restored.
 //! A cluster that does not own the restored series gets a separate series of safety backups.
 
+use std::time::Instant;
+
 use anyhow::{Context as _, Result, bail};
 use client::progress::say;
+use futures::future::join_all;
 
-use crate::capture::{Captured, Stored, capture};
+use crate::batches::BatchLimits;
+use crate::capture::{Captured, batch_bytes, capture_after};
 use crate::format::{Manifest, Origin, Owner, Selection, Stream, checksum, new_id, now_ns};
 use crate::ownership::{self, ForeignSeries, Writer};
 use crate::repository::Uploads;
@@ -86,6 +90,15 @@ pub(crate) fn may_extend(safety: &Manifest, restored: &Manifest, target: &Origin
         || owner.is_some_and(|it| !writer.origin.differs_from(&it.origin))
 }
 
+/// A live stream to save.
+pub(crate) struct Live<'a> {
+    pub account: &'a Account,
+    /// The backup that is to replace it.
+    pub earlier: &'a Stream,
+    /// Its size when it was last seen.
+    pub bytes: u64,
+}
+
 pub(crate) struct Safety {
     pub manifest: Manifest,
     cluster_resource: Option<String>,
@@ -137,11 +150,7 @@ impl Safety {
 
     /// Saves the live streams, or updates their saved copies. Each is incremental to the given backup of it, if the
     /// live stream continues that backup.
-    pub async fn save(
-        &mut self,
-        repository: &Repository,
-        streams: &[(&Account, &Stream)],
-    ) -> Result<()> {
+    pub async fn save(&mut self, repository: &Repository, streams: &[Live<'_>]) -> Result<()> {
         if streams.is_empty() {
             return Ok(());
         }
@@ -152,48 +161,21 @@ impl Safety {
         Ok(())
     }
 
-    async fn with(
-        &self,
-        repository: &Repository,
-        streams: &[(&Account, &Stream)],
-    ) -> Result<Manifest> {
+    async fn with(&self, repository: &Repository, streams: &[Live<'_>]) -> Result<Manifest> {
         let (mut manifest, id) = (self.manifest.clone(), new_id());
         let series = protected_series(&manifest.series).unwrap_or_default();
         let uploads = Uploads::begin(repository, &id, series, &manifest.source).await?;
         if self.id().is_none() {
-            if let Some((account, _)) = streams.first() {
+            if let Some(first) = streams.first() {
                 manifest.owner = Some(Owner {
                     since: id.clone(),
-                    origin: self.target(account).await?,
+                    origin: self.target(first.account).await?,
                 });
             }
             (manifest.id, manifest.started_ns) = (id, now_ns());
         }
-        for &(account, earlier) in streams {
-            let name = &earlier.name;
-            let label = format!("{}/{name}", account.name);
-            let parent = self.stream(account, name).unwrap_or(earlier);
-            let base = Stored::read(repository, parent).await;
-            let saved = capture(account, name, base, &uploads).await;
-            let saved = saved.with_context(|| format!("stream {label}"))?;
-            if let Some(Captured {
-                stream, shortfall, ..
-            }) = saved
-            {
-                if let Some(shortfall) = shortfall {
-                    bail!("stream {label} would lack {shortfall}; stop its publishers");
-                }
-                let (count, id) = (stream.messages, &manifest.id);
-                say(
-                    &label,
-                    format_args!("{count} messages read for backup {id}"),
-                );
-                manifest
-                    .streams
-                    .retain(|it| it.name != *name || it.account != account.name);
-                manifest.streams.push(stream);
-            }
-        }
+        self.read_streams(repository, streams, &uploads, &mut manifest)
+            .await?;
         manifest.written_bytes += uploads.flush().await?;
         if self.id().is_none()
             && let Some(owner) = &manifest.owner
@@ -205,6 +187,71 @@ impl Safety {
         repository.commit(&mut manifest).await?;
         Ok(manifest)
     }
+
+    /// Reads small streams concurrently, and adds them to `manifest` in the order of `streams`.
+    async fn read_streams(
+        &self,
+        repository: &Repository,
+        streams: &[Live<'_>],
+        uploads: &Uploads,
+        manifest: &mut Manifest,
+    ) -> Result<()> {
+        let mut parents = Vec::new();
+        let mut sizes = Vec::new();
+        for live in streams {
+            let saved = self.stream(live.account, &live.earlier.name);
+            let parent = Some(saved.unwrap_or(live.earlier));
+            parents.push(parent);
+            sizes.push(batch_bytes(live.bytes, parent));
+        }
+        let mut limits = BatchLimits::default();
+        let mut first = 0;
+        while first < streams.len() {
+            let end = first + limits.count(&sizes[first..]);
+            let began = Instant::now();
+            let mut readings = Vec::new();
+            for (live, &parent) in streams[first..end].iter().zip(&parents[first..end]) {
+                let name = &live.earlier.name;
+                readings.push(capture_after(
+                    repository,
+                    live.account,
+                    name,
+                    parent,
+                    uploads,
+                ));
+            }
+            let outcomes = join_all(readings).await;
+            limits = BatchLimits::after(&sizes[first..end], began.elapsed());
+            for (live, outcome) in streams[first..end].iter().zip(outcomes) {
+                let context = || format!("stream {}/{}", live.account.name, live.earlier.name);
+                if let Some(captured) = outcome.with_context(context)? {
+                    record(manifest, captured)?;
+                }
+            }
+            first = end;
+        }
+        Ok(())
+    }
+}
+
+/// Adds a stream to a safety backup, in place of an earlier reading. Fails if it is incomplete.
+fn record(manifest: &mut Manifest, captured: Captured) -> Result<()> {
+    let stream = captured.stream;
+    let label = stream.label();
+    if let Some(shortfall) = captured.shortfall {
+        bail!("stream {label} would lack {shortfall}; stop its publishers");
+    }
+    let count = stream.messages;
+    let id = &manifest.id;
+    say(
+        &label,
+        format_args!("{count} messages read for backup {id}"),
+    );
+    manifest
+        .streams
+        .retain(|it| it.name != stream.name || it.account != stream.account);
+    manifest.streams.push(stream);
+    Ok(())
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ use super::{Restore, mqtt, uploads};
 use crate::account::StreamInfo;
 use crate::batches::BatchLimits;
 use crate::replay;
+use crate::safety::Live;
 
 const UNCHANGED: &str = "the live streams are unchanged";
 /// The live streams may be frozen for this long, plus [`FROZEN_PER_STREAM`] for each stream of the restore.
@@ -174,7 +175,10 @@ impl<'a> Restore<'a> {
             let complete = uploads::check_complete(step, &live).await;
             complete.with_context(|| step.context())?;
             if self.saved_seq(step) != Some(live.state.last_seq) {
-                grown.push((step.account, &step.stream));
+                grown.push(Live {
+                    bytes: live.state.bytes,
+                    ..step.as_live()
+                });
             }
             staged.saved = Some(live);
         }
@@ -202,7 +206,7 @@ impl<'a> Restore<'a> {
         }
         // Consumers and the configuration can change without a new message, so this does not depend on one.
         let saved = Vec::from_iter(all.iter().filter(|it| it.saved.is_some()));
-        let streams = Vec::from_iter(saved.iter().map(|it| (it.step.account, &it.step.stream)));
+        let streams = Vec::from_iter(saved.iter().map(|it| it.step.as_live()));
         self.safety.save(self.repository, &streams).await?;
         for staged in saved {
             // The backup may have been read from a former leader.

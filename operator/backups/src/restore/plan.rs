@@ -17,7 +17,7 @@ use crate::account::StreamInfo;
 use crate::catalog::Chosen;
 use crate::format::{Index, Manifest, Stream, now_ns};
 use crate::replay::{self, CHUNK_BYTES_MAX, bytes_of, count_through, positions};
-use crate::safety::{self, Safety};
+use crate::safety::{self, Live, Safety};
 use crate::{Account, Repository, consumer, listed, order};
 
 /// What will remain after a restore.
@@ -265,7 +265,7 @@ impl<'a> Restore<'a> {
                 let created = step.existing.as_ref().map(|found| &found.created);
                 step.started_ns < time_ns && created == Some(&step.stream.created)
             });
-            let live: Vec<_> = live.map(|step| (step.account, &step.stream)).collect();
+            let live: Vec<_> = live.map(Step::as_live).collect();
             self.safety.save(self.repository, &live).await?;
             adopt(&mut self.steps, &self.safety.manifest, time_ns);
         }
@@ -356,6 +356,15 @@ impl Step<'_> {
     pub fn approves(&self, live: &StreamInfo) -> bool {
         let conflict = self.conflict.as_ref();
         conflict.is_some_and(|it| it.created == live.created)
+    }
+
+    /// The stream that it replaces, for the safety backup.
+    pub fn as_live(&self) -> Live<'_> {
+        Live {
+            account: self.account,
+            earlier: &self.stream,
+            bytes: self.existing.as_ref().map_or(0, |found| found.state.bytes),
+        }
     }
 
     /// The context of its errors.
