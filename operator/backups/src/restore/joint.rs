@@ -26,7 +26,7 @@ const UNCHANGED: &str = "the live streams are unchanged";
 /// The live streams may be frozen for this long, plus [`FROZEN_PER_STREAM`] for each stream of the restore.
 const FROZEN_MAX: Duration = Duration::from_secs(60);
 const FROZEN_PER_STREAM: Duration = Duration::from_secs(1);
-/// The streams that are frozen at a time.
+/// The streams that are frozen, or whose freeze is confirmed, at a time.
 const CONCURRENT_FREEZES: usize = 32;
 
 /// A stream that its server has received, and that serves nothing yet.
@@ -208,15 +208,24 @@ impl<'a> Restore<'a> {
         let saved = Vec::from_iter(all.iter().filter(|it| it.saved.is_some()));
         let streams = Vec::from_iter(saved.iter().map(|it| it.step.as_live()));
         self.safety.save(self.repository, &streams).await?;
-        for staged in saved {
-            // The backup may have been read from a former leader.
-            let last_seq = joint::freeze(&staged.step.account.api, &staged.info).await?;
-            ensure!(
-                self.saved_seq(staged.step) == Some(last_seq),
-                "the safety backup of {} does not end at sequence {last_seq}; run the restore again",
-                staged.step.label()
-            );
+        for batch in saved.chunks(CONCURRENT_FREEZES) {
+            let mut checks = Vec::new();
+            for &staged in batch {
+                checks.push(self.check_saved(staged));
+            }
+            try_join_all(checks).await?;
         }
+        Ok(())
+    }
+
+    /// Fails unless the safety backup ends where the frozen stream does. It may have been read from a former leader.
+    async fn check_saved(&self, staged: &Staged<'_, '_>) -> Result<()> {
+        let last_seq = joint::freeze(&staged.step.account.api, &staged.info).await?;
+        ensure!(
+            self.saved_seq(staged.step) == Some(last_seq),
+            "the safety backup of {} does not end at sequence {last_seq}; run the restore again",
+            staged.step.label()
+        );
         Ok(())
     }
 
