@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 /// It is below the number of snapshots that a broker sends to one account at once.
-const STREAMS_MAX: usize = 8;
+pub(crate) const STREAMS_MAX: usize = 8;
 /// The limit on the size of a batch. A larger stream is transferred alone.
 const BYTES_MAX: u64 = 256 * 1024;
 /// A rate limit allows a burst of one second. So a batch that ends within this time has sent at most what the limit

@@ -73,7 +73,7 @@ impl Stored {
 
     /// The stored state of a stream in an earlier backup. It is empty if the stream's index is unreadable, or if only one
     /// of the two backups is encrypted. It ends before the first message whose segment is absent or known to be unreadable.
-    pub async fn read(repository: &Repository, stream: &Stream) -> Stored {
+    async fn read(repository: &Repository, stream: &Stream) -> Stored {
         if stream.index.is_encrypted != repository.encrypts() {
             say(
                 &stream.label(),

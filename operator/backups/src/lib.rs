@@ -5,6 +5,7 @@
 //! - [`create()`]: one backup; `rounds` reads its streams in the `order` in which messages move, and `capture` copies one.
 //!   `history` links it to earlier ones. `scrub` verifies what it reuses, and `checks` records the results of verifications.
 //!   `ownership` keeps a copy of a cluster out of the original's series.
+//! - `batches` decides how many small streams a backup or restore transfers at once.
 //! - [`Import`] writes a backup from the files of a stopped nats-server.
 //! - `catalog` chooses a backup. [`verify`], then [`Restore`]; `safety` saves what it replaces, and `replay` sends one stream.
 //!   `interruption` lets it put a deleted stream back before a signal ends the process.

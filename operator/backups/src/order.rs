@@ -1,6 +1,6 @@
 //! The order in which streams are saved and restored. Pure.
 //!
-//! Streams are read one at a time while Weir moves messages. [`Flow`] lists every way in which messages move between
+//! Streams are read at different times while Weir moves messages. [`Flow`] lists every way in which messages move between
 //! streams, and [`rewrites_messages`] covers moves within one. Add any new way there, or backups will lose its
 //! messages.
 
@@ -108,6 +108,8 @@ pub(crate) struct Reading {
     precedences: Vec<Precedence>,
     /// For each stream, its place in the first round.
     places: Vec<usize>,
+    /// The streams that messages move into or out of.
+    linked: BTreeSet<usize>,
     reads: Vec<u32>,
     /// The streams to read, each with its round and place.
     due: BTreeSet<(u32, usize, usize)>,
@@ -131,6 +133,10 @@ impl Reading {
                 .zip(0..)
                 .map(|(place, at)| (0, *place, at))
                 .collect(),
+            linked: precedences
+                .iter()
+                .flat_map(|it| [it.first, it.then])
+                .collect(),
             reads: vec![0; nodes.len()],
             round: 0,
             has_other_cycle: false,
@@ -145,6 +151,12 @@ impl Reading {
         self.round = round;
         self.reads[at] += 1;
         Some(at)
+    }
+
+    /// The streams that come next, up to the first that is part of a [`Flow`]. Each is read once, and may be read early.
+    pub fn independent(&self) -> impl Iterator<Item = usize> {
+        let due = self.due.iter().map(|&(_, _, at)| at);
+        due.take_while(|at| !self.linked.contains(at))
     }
 
     /// Whether dead letters can return to the consumers of this stream.
@@ -264,6 +276,31 @@ mod tests {
 
     fn read(streams: &[(&str, Value)], losing: &[&str]) -> String {
         read_aged(streams, losing, Duration::MAX)
+    }
+
+    #[test]
+    fn no_stream_of_a_flow_is_read_early() {
+        let dead_letters = json!({"metadata": {DEAD_LETTERS_FROM: "ORIGIN"}});
+        let mirror = json!({"mirror": {"name": "ORIGIN"}});
+        let sourcing = json!({"sources": [{"name": "ORIGIN"}]});
+        let plain = config(&json!({}));
+        for retention in ["limits", "workqueue", "interest"] {
+            for destination in [&dead_letters, &mirror, &sourcing] {
+                let origin = config(&json!({"retention": retention}));
+                let destination = config(destination);
+                let mut reading = Reading::new(&[
+                    ("A", "FIRST", &plain),
+                    ("A", "SECOND", &plain),
+                    ("A", "ORIGIN", &origin),
+                    ("A", "DESTINATION", &destination),
+                    ("A", "LAST", &plain),
+                ]);
+                for expected in [vec![0, 1], vec![1], vec![], vec![4], vec![]] {
+                    assert_eq!(Vec::from_iter(reading.independent()), expected);
+                    reading.next().unwrap();
+                }
+            }
+        }
     }
 
     #[test]

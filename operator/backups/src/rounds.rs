@@ -5,9 +5,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use client::progress::say;
+use futures::future::join_all;
 
 use crate::account::StreamInfo;
-use crate::capture::{Captured, Stored, capture};
+use crate::batches::{BatchLimits, STREAMS_MAX};
+use crate::capture::{Captured, Stored, batch_bytes, capture, capture_after};
 use crate::format::{Missing, Stream};
 use crate::order::{self, Node, Reading};
 use crate::repository::Uploads;
@@ -33,6 +35,83 @@ impl Saved {
     }
 }
 
+/// Reads streams that this backup has not saved yet, and small ones concurrently.
+struct FirstReadings<'a> {
+    repository: &'a Repository,
+    found: &'a [Surveyed<'a>],
+    parents: &'a HashMap<String, Stream>,
+    uploads: &'a Uploads,
+    limits: BatchLimits,
+    /// The outcomes of the streams that were read before their turn.
+    early: BTreeMap<usize, Result<Option<Captured>>>,
+}
+
+impl<'a> FirstReadings<'a> {
+    fn new(
+        repository: &'a Repository,
+        found: &'a [Surveyed<'a>],
+        parents: &'a HashMap<String, Stream>,
+        uploads: &'a Uploads,
+    ) -> FirstReadings<'a> {
+        FirstReadings {
+            repository,
+            found,
+            parents,
+            uploads,
+            limits: BatchLimits::default(),
+            early: BTreeMap::new(),
+        }
+    }
+
+    /// Reads the stream that `reading` has just returned, unless it was read together with an earlier one.
+    async fn take(&mut self, at: usize, reading: &Reading) -> Result<Option<Captured>> {
+        if let Some(outcome) = self.early.remove(&at) {
+            return outcome;
+        }
+        let (batch, sizes) = self.batch(at, reading);
+        let began = Instant::now();
+        let mut captures = Vec::new();
+        for &member in &batch {
+            let (account, name, _) = &self.found[member];
+            let parent = self.parent(member);
+            captures.push(capture_after(
+                self.repository,
+                account,
+                name,
+                parent,
+                self.uploads,
+            ));
+        }
+        let outcomes = join_all(captures).await;
+        self.limits = BatchLimits::after(&sizes, began.elapsed());
+        self.early.extend(batch.into_iter().zip(outcomes));
+        self.early
+            .remove(&at)
+            .expect("a batch includes its first stream")
+    }
+
+    /// The streams of the batch that begins with `first`, and their sizes. They are of one account, because another may
+    /// have stopped responding.
+    fn batch(&self, first: usize, reading: &Reading) -> (Vec<usize>, Vec<u64>) {
+        let account = &self.found[first].0.name;
+        let later = reading
+            .independent()
+            .take_while(|&at| self.found[at].0.name == *account);
+        let mut batch = Vec::from_iter(std::iter::once(first).chain(later).take(STREAMS_MAX));
+        let size = |&at: &usize| batch_bytes(self.found[at].2.state.bytes, self.parent(at));
+        let mut sizes = Vec::from_iter(batch.iter().map(size));
+        let count = self.limits.count(&sizes);
+        batch.truncate(count);
+        sizes.truncate(count);
+        (batch, sizes)
+    }
+
+    fn parent(&self, at: usize) -> Option<&'a Stream> {
+        let (account, name, _) = &self.found[at];
+        self.parents.get(&format!("{}/{name}", account.name))
+    }
+}
+
 pub(crate) fn nodes<'a>(found: &'a [Surveyed<'_>]) -> Vec<Node<'a>> {
     Vec::from_iter(
         found
@@ -55,6 +134,7 @@ pub(crate) async fn read_streams(
     let (mut saved, mut first_round) = (Saved::default(), None);
     let (mut read_at, mut silent) = (BTreeMap::new(), BTreeSet::new());
     let mut needs_all_rounds = false;
+    let mut first_readings = FirstReadings::new(repository, found, parents, uploads);
     while let Some(at) = reading.next() {
         let (account, name, surveyed) = &found[at];
         let label = format!("{}/{name}", account.name);
@@ -70,24 +150,22 @@ pub(crate) async fn read_streams(
             .state
             .last_seq
             .saturating_sub(surveyed.state.messages);
-        let (base, removed) = match (saved.streams.get(&at), parents.get(&label)) {
+        let (outcome, removed) = match saved.streams.get(&at) {
             // A redrive changes a consumer, and adds no message.
-            (Some(earlier), _)
+            Some(earlier)
                 if !reading.takes_redrives(at) && has_nothing_new(account, earlier).await =>
             {
                 continue;
             }
-            (Some(earlier), _) => {
+            Some(earlier) => {
                 uploads.flush().await?;
-                (
-                    Stored::extending(repository, earlier).await?,
-                    earlier.last_seq - earlier.messages,
-                )
+                let base = Stored::extending(repository, earlier).await?;
+                let outcome = capture(account, name, base, uploads).await;
+                (outcome, earlier.last_seq - earlier.messages)
             }
-            (None, Some(parent)) => (Stored::read(repository, parent).await, removed_at_survey),
-            (None, None) => (Stored::default(), removed_at_survey),
+            None => (first_readings.take(at, &reading).await, removed_at_survey),
         };
-        match capture(account, name, base, uploads).await {
+        match outcome {
             Ok(Some(Captured {
                 stream,
                 shortfall,
