@@ -43,3 +43,11 @@ func (t *trial) connectJetStream(to *server) (jetstream.JetStream, error) {
 	}
 	return jetstream.New(client, jetstream.WithPublishAsyncMaxPending(asyncPublishesLimit))
 }
+
+func (t *trial) connectManyJetStream(count int, to *server) ([]jetstream.JetStream, error) {
+	clients := make([]jetstream.JetStream, count)
+	return clients, repeat(count, func(number int) (err error) {
+		clients[number], err = t.connectJetStream(to)
+		return err
+	})
+}

@@ -17,6 +17,7 @@ const (
 	streamName = "S"
 	// A cluster that has no leader yet may drop a request, so a long timeout would only delay the next one.
 	formingTimeout = 250 * time.Millisecond
+	catchUpTime    = 300 * time.Millisecond
 	// However large the payloads are, this many may be in flight.
 	windowMin = 8
 )
@@ -43,16 +44,26 @@ func (t *trial) startCluster() (jetstream.JetStream, error) {
 		return nil, err
 	}
 	probe := jetstream.StreamConfig{Name: "PROBE", Replicas: t.replicas}
-	err = t.until(func() error {
-		ctx, cancel := context.WithTimeout(t.ctx, formingTimeout)
-		defer cancel()
+	err = t.insist(formingTimeout, func(ctx context.Context) error {
 		_, err := js.CreateStream(ctx, probe)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	return js, js.DeleteStream(t.ctx, probe.Name)
+	return js, t.insist(formingTimeout, func(ctx context.Context) error {
+		if err := js.DeleteStream(ctx, probe.Name); !errors.Is(err, jetstream.ErrStreamNotFound) {
+			return err
+		}
+		return nil
+	})
+}
+
+// letFollowersCatchUp precedes reads. nats-server's followers serve them while they lag, and report only what they have logged.
+func (t *trial) letFollowersCatchUp() {
+	if t.replicas > 1 {
+		time.Sleep(catchUpTime)
+	}
 }
 
 // A leader is the server that leads a stream. Clients connect to it, so that both programs make the same hops.
@@ -63,11 +74,11 @@ type leader struct {
 
 func (t *trial) findLeader(js jetstream.JetStream, stream string) (leader, error) {
 	found := t.servers[0]
-	err := t.until(func() error {
+	err := t.insist(formingTimeout, func(ctx context.Context) error {
 		if t.replicas == 1 {
 			return nil
 		}
-		handle, err := js.Stream(t.ctx, stream)
+		handle, err := js.Stream(ctx, stream)
 		if err != nil {
 			return err
 		}
@@ -105,15 +116,17 @@ func streamSubject(number int) string {
 	return "s." + strconv.Itoa(number)
 }
 
-// fill publishes to the empty stream with a window of messages in flight, and checks every acknowledgement.
+// fill publishes to the stream with a window of messages in flight, and checks every acknowledgement.
 // options may be nil.
 func (t *trial) fill(js jetstream.JetStream, messages, subjects int, options func(number int) []jetstream.PublishOpt) error {
-	window := max(windowMin, t.count(publishWindow))
+	window := max(windowMin, publishWindow.count(t.payloads.size()))
+	firstSequence := t.filled + 1
+	t.filled += messages
 	inFlight := make([]jetstream.PubAckFuture, window)
 	return repeat(messages+window, func(number int) (err error) {
 		slot := &inFlight[number%window]
 		if number >= window {
-			if err := t.awaitAck(*slot, uint64(number-window+1)); err != nil {
+			if err := t.awaitAck(*slot, uint64(firstSequence+number-window)); err != nil {
 				return err
 			}
 		}

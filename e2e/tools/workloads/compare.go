@@ -6,6 +6,8 @@ import (
 	"context"
 	"fmt"
 	"os/exec"
+	"reflect"
+	"slices"
 	"strings"
 )
 
@@ -32,9 +34,18 @@ func compare(ctx context.Context, rows []row, given options) error {
 		ReferenceVersion: strings.TrimPrefix(strings.TrimSpace(string(version)), "nats-server: v"),
 		MemoryLimit:      given.memoryLimit,
 		Rounds:           given.rounds,
+		Shrink:           given.shrink,
 		Selected:         len(rows),
 	}
+	if given.resumes {
+		if run.Rows, err = finishedRows(given.resultsFile, run); err != nil {
+			return err
+		}
+	}
 	for number, row := range rows {
+		if _, isFinished := run.find(row.name); isFinished {
+			continue
+		}
 		result := runRow(ctx, row, number, given)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -58,6 +69,20 @@ func compare(ctx context.Context, rows []row, given options) error {
 	return nil
 }
 
+// finishedRows returns the saved rows that have figures, if they were measured in the same way as the run.
+func finishedRows(file string, run results) ([]rowResult, error) {
+	saved, err := loadResults(file)
+	if err != nil {
+		return nil, err
+	}
+	rows := slices.DeleteFunc(saved.Rows, func(row rowResult) bool { return row.Error != "" })
+	saved.Rows = nil
+	if !reflect.DeepEqual(saved, run) {
+		return nil, fmt.Errorf("%s is from another machine or reference, or had other options", file)
+	}
+	return rows, nil
+}
+
 // turns returns the order of the servers. The first one changes with every round and with every row.
 func turns(rowNumber, round int) [sides]int {
 	if (rowNumber+round)%2 == 0 {
@@ -73,7 +98,7 @@ func runRow(ctx context.Context, row row, number int, given options) rowResult {
 	}
 	for round := range given.rounds {
 		for _, side := range turns(number, round) {
-			measured, err := runTrial(ctx, row, given.programs[side], given.memoryLimit)
+			measured, err := runTrial(ctx, row, setup{program: given.programs[side], memoryLimit: given.memoryLimit, shrink: given.shrink})
 			if err != nil {
 				result.Error = fmt.Sprintf("%s, round %d: %v", sideNames[side], round+1, err)
 				return result

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 )
@@ -17,32 +18,28 @@ var pullWindow = volume{messages: 200, mib: 2}
 func (t *trial) createConsumer(js jetstream.JetStream, config jetstream.ConsumerConfig) (jetstream.Consumer, error) {
 	// It gets an error status in response, and takes no message.
 	const malformedPull = "{"
+	// It is short, because the wait for a lost pull can be part of a measured duration.
+	const pullTimeout = 25 * time.Millisecond
 	consumer, err := js.CreateConsumer(t.ctx, streamName, config)
 	if err != nil {
 		return nil, err
 	}
 	subject := fmt.Sprintf("$JS.API.CONSUMER.MSG.NEXT.%s.%s", streamName, config.Durable)
-	return consumer, t.until(func() error {
-		ctx, cancel := context.WithTimeout(t.ctx, formingTimeout)
-		defer cancel()
+	return consumer, t.insist(pullTimeout, func(ctx context.Context) error {
 		_, err := js.Conn().RequestWithContext(ctx, subject, []byte(malformedPull))
 		return err
 	})
 }
 
-// startWorker creates a consumer, and acknowledges and counts its messages until the trial ends.
-func (t *trial) startWorker(js jetstream.JetStream, config jetstream.ConsumerConfig, received *tally) error {
-	consumer, err := t.createConsumer(js, config)
-	if err != nil {
-		return err
-	}
+// startWorker acknowledges and counts a consumer's messages until the trial ends.
+func (t *trial) startWorker(consumer jetstream.Consumer, received *tally) error {
 	handle := func(message jetstream.Msg) {
 		if err := message.Ack(); err != nil {
 			t.abort(err)
 		}
 		received.add(message.Data())
 	}
-	worker, err := consumer.Consume(handle, jetstream.PullMaxMessages(max(windowMin, t.count(pullWindow))))
+	worker, err := consumer.Consume(handle, jetstream.PullMaxMessages(max(windowMin, pullWindow.count(t.payloads.size()))))
 	if err != nil {
 		return err
 	}
@@ -63,17 +60,26 @@ func (w liveConsumers) run(t *trial) error {
 	if err != nil {
 		return err
 	}
-	var received tally
-	for number := range w.consumers {
-		js, err := t.connectJetStream(leader.server)
-		if err != nil {
-			return err
-		}
+	clients, err := t.connectManyJetStream(w.consumers, leader.server)
+	if err != nil {
+		return err
+	}
+	consumers := make([]jetstream.Consumer, w.consumers)
+	// nats-server elects a leader for each, and those waits overlap.
+	err = concurrently(w.consumers, func(number int) (err error) {
 		config := jetstream.ConsumerConfig{Durable: fmt.Sprint("c", number)}
 		if w.areFiltered {
 			config.FilterSubject = streamSubject(number)
 		}
-		if err := t.startWorker(js, config, &received); err != nil {
+		consumers[number], err = t.createConsumer(clients[number], config)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	var received tally
+	for _, consumer := range consumers {
+		if err := t.startWorker(consumer, &received); err != nil {
 			return err
 		}
 	}
@@ -102,7 +108,11 @@ func consumeBacklog(t *trial) error {
 	}
 	var received tally
 	return t.measure(messages, func() error {
-		if err := t.startWorker(leader.js, jetstream.ConsumerConfig{Durable: "c"}, &received); err != nil {
+		consumer, err := t.createConsumer(leader.js, jetstream.ConsumerConfig{Durable: "c"})
+		if err != nil {
+			return err
+		}
+		if err := t.startWorker(consumer, &received); err != nil {
 			return err
 		}
 		return t.awaitDeliveries(&received, messages)
@@ -112,10 +122,12 @@ func consumeBacklog(t *trial) error {
 // An operation of shortLivedConsumers creates a filtered consumer, reads one message and deletes the consumer.
 func shortLivedConsumers(t *trial) error {
 	const (
-		messages  = 5000
-		subjects  = 500
-		consumers = 300
+		messages = 5000
+		subjects = 500
+		// The client's default is 30 s, which one lost pull would cost.
+		pullExpiry = time.Second
 	)
+	consumers := t.shrunk(300)
 	leader, err := t.startStream(jetstream.StreamConfig{})
 	if err != nil {
 		return err
@@ -132,7 +144,7 @@ func shortLivedConsumers(t *trial) error {
 		var message jetstream.Msg
 		// nats-server may confirm a consumer before that takes requests.
 		err = t.until(func() (err error) {
-			message, err = consumer.Next()
+			message, err = consumer.Next(jetstream.FetchMaxWait(pullExpiry))
 			return err
 		})
 		if err != nil {

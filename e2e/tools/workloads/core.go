@@ -54,10 +54,8 @@ func requests(t *trial) error {
 
 // An operation of subscriptionChurn is one subscription and its end.
 func subscriptionChurn(t *trial) error {
-	const (
-		waves    = 10
-		waveSize = 10_000
-	)
+	const waves = 10
+	waveSize := t.shrunk(10_000)
 	server, err := t.startServer("")
 	if err != nil {
 		return err
@@ -89,10 +87,8 @@ func subscriptionChurn(t *trial) error {
 
 // An operation of connectionChurn is one TLS handshake and login.
 func connectionChurn(t *trial) error {
-	const (
-		workers = 4
-		each    = 200
-	)
+	const workers = 4
+	each := t.shrunk(200)
 	login := fmt.Sprintf("authorization { user: a, password: p, timeout: %.0f }", connectTimeout.Seconds())
 	server, trust, err := t.startTLSServer(login)
 	if err != nil {

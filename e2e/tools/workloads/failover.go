@@ -64,6 +64,7 @@ func failover(t *trial) error {
 		return err
 	}
 
+	t.phaseTimer.Stop()
 	killed := time.Now()
 	leader.server.kill()
 	hasResumed := func() bool { return clients.acks.resumed.Load() != nil && clients.deliveries.resumed.Load() != nil }
@@ -131,9 +132,7 @@ func (c *failoverClients) publishUntil(t *trial, phase string, isDone func() boo
 func (c *failoverClients) expectAcknowledgedStored(t *trial) error {
 	acknowledged := uint64(c.acks.count.Load())
 	// The killed server may also have led the cluster, which then elects another.
-	return t.until(func() error {
-		ctx, cancel := context.WithTimeout(t.ctx, formingTimeout)
-		defer cancel()
+	return t.insist(formingTimeout, func(ctx context.Context) error {
 		stream, err := c.publisher.Stream(ctx, streamName)
 		if err != nil {
 			return err

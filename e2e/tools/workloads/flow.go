@@ -61,7 +61,7 @@ func (f flow) run(t *trial, from, to endpoint) error {
 		copies = 1
 	}
 	messages := t.count(f.volume)
-	window := max(flowWindowMin, t.count(flowWindow))
+	window := max(flowWindowMin, flowWindow.count(t.payloads.size()))
 	return t.measure(messages, func() error {
 		for number := range messages {
 			for int(received.messages.Load()) < (number-window)*copies && t.ctx.Err() == nil {

@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 	"strconv"
-	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 )
@@ -68,12 +67,8 @@ func putKeys(t *trial) error {
 }
 
 func getKeys(t *trial) error {
-	const (
-		// nats-server's followers serve reads even while they lag.
-		catchUpTime = 300 * time.Millisecond
-		// It has no factor in common with the number of keys, so every key is read.
-		stride = 7
-	)
+	// It has no factor in common with the number of keys, so every key is read.
+	const stride = 7
 	bucket, err := t.startBucket()
 	if err != nil {
 		return err
@@ -81,9 +76,7 @@ func getKeys(t *trial) error {
 	if err := t.put(bucket, hotKeys, hotKeys); err != nil {
 		return err
 	}
-	if t.replicas > 1 {
-		time.Sleep(catchUpTime)
-	}
+	t.letFollowersCatchUp()
 	each := t.count(volume{messages: 2000, mib: 20})
 	return t.measure(each*bucketWorkers, func() error {
 		return concurrently(bucketWorkers, func(worker int) error {
@@ -110,6 +103,7 @@ func watchKeys(t *trial) error {
 	if err := t.put(bucket, keys, keys); err != nil {
 		return err
 	}
+	t.letFollowersCatchUp()
 	watch := func(int) error {
 		watcher, err := bucket.WatchAll(t.ctx)
 		if err != nil {

@@ -32,7 +32,9 @@ type options struct {
 	programs    [sides]string
 	rounds      int
 	memoryLimit string
+	shrink      int
 	resultsFile string
+	resumes     bool
 }
 
 func main() {
@@ -65,6 +67,8 @@ func compareCommand(arguments []string) error {
 	flags.IntVar(&given.rounds, "rounds", 3, "how often each server runs a row")
 	flags.StringVar(&given.memoryLimit, "memory-limit", "", "GOMEMLIMIT for every server, a `size` such as 256MiB")
 	flags.StringVar(&given.resultsFile, "json", "", "the `file` in which to save the results after each row")
+	flags.BoolVar(&given.resumes, "resume", false, "keep the finished rows of the --json file, and run those that failed or are missing")
+	flags.IntVar(&given.shrink, "shrink", 1, "divide the work by this `number`, to try rows out")
 	pattern := flags.String("rows", "", "a regular `expression` that selects rows by name")
 	sizeList := flags.String("sizes", "128,16384", "payload sizes in `bytes`, separated by commas")
 	onlyLists := flags.Bool("list", false, "print the names of the rows without running them")
@@ -74,8 +78,10 @@ func compareCommand(arguments []string) error {
 	switch {
 	case flags.NArg() > 0:
 		return fmt.Errorf("unexpected argument %q\n%s", flags.Arg(0), synopsis)
-	case given.rounds < 1:
-		return errors.New("--rounds must be at least 1")
+	case given.rounds < 1 || given.shrink < 1:
+		return errors.New("--rounds and --shrink must be at least 1")
+	case given.resumes && given.resultsFile == "":
+		return errors.New("--resume needs --json")
 	case !memoryLimitSyntax.MatchString(given.memoryLimit):
 		return errors.New("--memory-limit must be a size such as 256MiB")
 	}

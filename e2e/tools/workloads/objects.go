@@ -36,7 +36,7 @@ func (t *trial) startObjectStore() (objectStore, error) {
 		return objectStore{}, err
 	}
 	handle, err := leader.js.ObjectStore(t.ctx, objectStoreName)
-	content := bytes.Repeat(t.payloads.at(0), objectBytes/t.payloads.size())
+	content := bytes.Repeat(t.payloads.at(0), t.shrunk(objectBytes/t.payloads.size()))
 	return objectStore{ObjectStore: handle, objects: storedObjects / t.replicas, content: content}, err
 }
 
@@ -70,6 +70,7 @@ func putObjects(overwrites bool) scenario {
 			if err := store.putAll(t); err != nil {
 				return err
 			}
+			t.letFollowersCatchUp()
 		}
 		if err := t.measure(store.objects, func() error { return store.putAll(t) }); err != nil {
 			return err
@@ -87,6 +88,7 @@ func getObjects(t *trial) error {
 	if err := store.putAll(t); err != nil {
 		return err
 	}
+	t.letFollowersCatchUp()
 	return t.measure(gets, func() error {
 		return repeat(gets, func(number int) error { return store.get(t, number%store.objects) })
 	})

@@ -15,6 +15,8 @@ const (
 	// The payloads repeat only after this much, so that compression has ordinary work.
 	distinctBytes       = 4 * mebibyte
 	distinctPayloadsMin = 16
+	// It leaves work for each of a workload's clients.
+	shrunkOperationsMin = 16
 )
 
 // Payloads of one size that resemble JSON. Every run has the same.
@@ -67,7 +69,12 @@ func (v volume) count(size int) int {
 
 // count returns the number of the trial's payloads in a volume.
 func (t *trial) count(of volume) int {
-	return of.count(t.payloads.size())
+	return t.shrunk(of.count(t.payloads.size()))
+}
+
+// shrunk returns the share of the operations that the trial makes.
+func (t *trial) shrunk(operations int) int {
+	return min(operations, max(shrunkOperationsMin, operations/t.shrink))
 }
 
 // countPerReplica divides the volume by the replicas, so that a cluster stores as much as a single server.

@@ -51,11 +51,9 @@ func (w syncPublishes) run(t *trial) error {
 	if err != nil {
 		return err
 	}
-	clients := make([]jetstream.JetStream, w.clients)
-	for number := range clients {
-		if clients[number], err = t.connectJetStream(leader.server); err != nil {
-			return err
-		}
+	clients, err := t.connectManyJetStream(w.clients, leader.server)
+	if err != nil {
+		return err
 	}
 	each := t.count(volume{messages: w.messages, mib: 50}) / w.clients
 	err = t.measure(each*w.clients, func() error {
@@ -117,20 +115,25 @@ func copyStream(config jetstream.StreamConfig) scenario {
 		if err != nil {
 			return err
 		}
-		messages := t.countPerReplica(volume{messages: 60_000, mib: 120})
 		isComplete := func() error {
 			time.Sleep(infoInterval)
 			info, err := follower.Info(t.ctx)
 			if err != nil {
 				return err
 			}
-			return expect("copied messages", int(info.State.Msgs), messages)
+			return expect("copied messages", int(info.State.Msgs), t.filled)
 		}
-		return t.measure(messages, func() error {
+		publishAndCopy := func(messages int) error {
 			if err := t.fill(leader.js, messages, subjects, nil); err != nil {
 				return err
 			}
 			return t.until(isComplete)
-		})
+		}
+		// nats-server attaches the copy to its origin some time after it confirms it. That wait belongs to the set-up.
+		if err := publishAndCopy(1); err != nil {
+			return err
+		}
+		messages := t.countPerReplica(volume{messages: 60_000, mib: 120})
+		return t.measure(messages, func() error { return publishAndCopy(messages) })
 	}
 }

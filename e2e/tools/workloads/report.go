@@ -43,6 +43,9 @@ func report(runs []results, plotFile string) string {
 		if failed := run.failed(); len(failed) > 0 {
 			parts = append(parts, fmt.Sprintf("**%s: these rows failed:** `%s`.", run.title(), strings.Join(failed, "`, `")))
 		}
+		if run.Shrink > 1 {
+			parts = append(parts, fmt.Sprintf("**%s: this is a trial with 1/%d of the work.**", run.title(), run.Shrink))
+		}
 		if len(run.Rows) < run.Selected {
 			parts = append(parts, fmt.Sprintf("**%s: the run stopped after %d of %d rows.**", run.title(), len(run.Rows), run.Selected))
 		}

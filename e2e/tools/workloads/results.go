@@ -40,6 +40,8 @@ type results struct {
 	ReferenceVersion string `json:"reference_version"`
 	MemoryLimit      string `json:"memory_limit,omitzero"`
 	Rounds           int    `json:"rounds"`
+	// It has divided the work. Only 1 gives figures to publish.
+	Shrink int `json:"shrink"`
 	// An interrupted run has fewer rows than this.
 	Selected int         `json:"selected"`
 	Rows     []rowResult `json:"rows"`

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync/atomic"
+	"syscall"
 )
 
 const (
@@ -30,6 +31,9 @@ type server struct {
 	isKilled atomic.Bool
 	exited   chan struct{}
 }
+
+// No child outlives this program, even if that is killed.
+var endsWithParent = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 
 var portOffset = os.Getpid()
 
@@ -82,6 +86,7 @@ func (t *trial) startServer(config string) (*server, error) {
 	command := exec.CommandContext(t.ctx, t.program, "-c", path+".conf")
 	command.Stdout = log
 	command.Stderr = log
+	command.SysProcAttr = endsWithParent
 	command.Env = environment(t.memoryLimit)
 	if err := command.Start(); err != nil {
 		return nil, err

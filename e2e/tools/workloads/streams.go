@@ -13,6 +13,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
+const setUpRequestsInFlight = 10
+
 // numberedStream is the configuration of one among many streams.
 func (t *trial) numberedStream(number int) jetstream.StreamConfig {
 	return jetstream.StreamConfig{
@@ -22,10 +24,15 @@ func (t *trial) numberedStream(number int) jetstream.StreamConfig {
 	}
 }
 
-func (t *trial) addStreams(js jetstream.JetStream, streams int) error {
-	return repeat(streams, func(number int) error {
-		_, err := js.CreateStream(t.ctx, t.numberedStream(number))
-		return err
+// addStreams keeps that many requests in flight. In a set-up, several let nats-server's elections overlap.
+func (t *trial) addStreams(js jetstream.JetStream, streams, inFlight int) error {
+	return concurrently(inFlight, func(worker int) error {
+		for number := worker; number < streams; number += inFlight {
+			if _, err := js.CreateStream(t.ctx, t.numberedStream(number)); err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 }
 
@@ -35,8 +42,8 @@ func createStreams(t *trial) error {
 	if err != nil {
 		return err
 	}
-	streams := totalReplicas / t.replicas
-	if err := t.measure(streams, func() error { return t.addStreams(js, streams) }); err != nil {
+	streams := t.shrunk(totalReplicas / t.replicas)
+	if err := t.measure(streams, func() error { return t.addStreams(js, streams, 1) }); err != nil {
 		return err
 	}
 	return t.expectStored(js, t.numberedStream(streams-1).Name, 0)
@@ -46,14 +53,14 @@ func createStreams(t *trial) error {
 func slowStreams(t *trial) error {
 	const (
 		streams  = 50
-		messages = 500
 		interval = 5 * time.Millisecond
 	)
+	messages := t.shrunk(500)
 	js, err := t.startCluster()
 	if err != nil {
 		return err
 	}
-	if err := t.addStreams(js, streams); err != nil {
+	if err := t.addStreams(js, streams, setUpRequestsInFlight); err != nil {
 		return err
 	}
 	return t.measure(messages, func() error {
@@ -94,7 +101,7 @@ func (w monitoring) run(t *trial) error {
 	if err != nil {
 		return err
 	}
-	if err := t.addStreams(js, streams); err != nil {
+	if err := t.addStreams(js, streams, setUpRequestsInFlight); err != nil {
 		return err
 	}
 	if _, err := t.connectMany(clients, server.address); err != nil {
@@ -121,5 +128,6 @@ func (w monitoring) run(t *trial) error {
 		}
 		return nil
 	}
-	return t.measure(w.requests, func() error { return repeat(w.requests, get) })
+	requests := t.shrunk(w.requests)
+	return t.measure(requests, func() error { return repeat(requests, get) })
 }

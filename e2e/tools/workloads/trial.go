@@ -13,33 +13,45 @@ import (
 )
 
 const (
-	// It includes the set-up.
+	// The set-up gets this time, and then the work. It admits two of nats-server's longest elections.
+	phaseTimeout = 20 * time.Second
+	// Only a failover, which may wait for a client's own timeouts, can last this long.
 	trialTimeout = 90 * time.Second
 	pollInterval = 5 * time.Millisecond
 	// Servers with a store get this time to finish deferred work, such as a follower's writes. Its CPU counts.
 	settleTime = 200 * time.Millisecond
 )
 
-// A trial owns its directory, servers and clients.
-type trial struct {
-	// It ends at the timeout, and when a server exits by itself.
-	ctx         context.Context
-	abort       context.CancelCauseFunc
+// A setup is what a trial runs on.
+type setup struct {
 	program     string
 	memoryLimit string
-	directory   string
-	payloads    payloads
+	// It divides the amount of work.
+	shrink int
+}
+
+// A trial owns its directory, servers and clients.
+type trial struct {
+	setup
+	// It ends at the timeout, and when a server exits by itself.
+	ctx        context.Context
+	abort      context.CancelCauseFunc
+	phaseTimer *time.Timer
+	directory  string
+	payloads   payloads
 	// The number of servers with JetStream, and of each stream's replicas.
 	replicas int
 	// Further options of the `jetstream` block.
 	storeOptions string
 	hasStore     bool
-	servers      []*server
-	closers      []func()
-	cost         cost
+	// How many messages fill has published.
+	filled  int
+	servers []*server
+	closers []func()
+	cost    cost
 }
 
-func runTrial(parent context.Context, row row, program, memoryLimit string) (cost, error) {
+func runTrial(parent context.Context, row row, on setup) (cost, error) {
 	directory, err := os.MkdirTemp("", "weir-workloads-")
 	if err != nil {
 		return cost{}, err
@@ -52,8 +64,8 @@ func runTrial(parent context.Context, row row, program, memoryLimit string) (cos
 	t := &trial{
 		ctx:          ctx,
 		abort:        abort,
-		program:      program,
-		memoryLimit:  memoryLimit,
+		setup:        on,
+		phaseTimer:   time.AfterFunc(phaseTimeout, func() { abort(fmt.Errorf("timed out after %v", phaseTimeout)) }),
 		directory:    directory,
 		payloads:     payloadsOf(row.size),
 		replicas:     1,
@@ -68,6 +80,7 @@ func runTrial(parent context.Context, row row, program, memoryLimit string) (cos
 }
 
 func (t *trial) close() {
+	t.phaseTimer.Stop()
 	for _, closeClient := range t.closers {
 		closeClient()
 	}
@@ -78,6 +91,7 @@ func (t *trial) close() {
 
 // measure records what the servers spend on work, which makes that many operations.
 func (t *trial) measure(operations int, work func() error) error {
+	t.phaseTimer.Reset(phaseTimeout)
 	before, err := usageOf(t.servers)
 	if err != nil {
 		return err
@@ -110,6 +124,15 @@ func (t *trial) until(attempt func() error) error {
 		}
 		time.Sleep(pollInterval)
 	}
+}
+
+// insist repeats a request that a cluster may drop while it has no leader.
+func (t *trial) insist(timeout time.Duration, request func(context.Context) error) error {
+	return t.until(func() error {
+		ctx, cancel := context.WithTimeout(t.ctx, timeout)
+		defer cancel()
+		return request(ctx)
+	})
 }
 
 // concurrently calls work with each number below workers, and returns the first error.
