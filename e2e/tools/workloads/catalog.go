@@ -115,7 +115,7 @@ func catalog() []workload {
 	return slices.Concat(messaging, streams, operations)
 }
 
-func selectRows(filter *regexp.Regexp, sizes []int) []row {
+func allRows(sizes []int) []row {
 	var rows []row
 	for _, workload := range catalog() {
 		if !workload.isSized {
@@ -126,5 +126,9 @@ func selectRows(filter *regexp.Regexp, sizes []int) []row {
 			rows = append(rows, row{name: fmt.Sprintf("%s/%d", workload.name, size), workload: workload, size: size})
 		}
 	}
-	return slices.DeleteFunc(rows, func(row row) bool { return !filter.MatchString(row.name) })
+	return rows
+}
+
+func selectRows(filter *regexp.Regexp, sizes []int) []row {
+	return slices.DeleteFunc(allRows(sizes), func(row row) bool { return !filter.MatchString(row.name) })
 }

@@ -17,6 +17,7 @@ import (
 )
 
 const synopsis = `usage: workloads [OPTION...]
+       workloads profile [--weir PROGRAM] RESULTS...
        workloads report [--plot FILE] RESULTS...`
 
 // The largest payload that both servers accept by default, less a margin for headers.
@@ -38,16 +39,24 @@ type options struct {
 }
 
 func main() {
-	var err error
-	if len(os.Args) > 1 && os.Args[1] == "report" {
-		err = reportCommand(os.Args[2:])
-	} else {
-		err = compareCommand(os.Args[1:])
-	}
-	if err != nil {
+	if err := runCommand(os.Args[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, "workloads:", err)
 		os.Exit(1)
 	}
+}
+
+func runCommand(arguments []string) error {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer stop()
+	if len(arguments) > 0 {
+		switch arguments[0] {
+		case "profile":
+			return profileCommand(ctx, arguments[1:])
+		case "report":
+			return reportCommand(arguments[1:])
+		}
+	}
+	return compareCommand(ctx, arguments)
 }
 
 func newFlags() *flag.FlagSet {
@@ -59,7 +68,7 @@ func newFlags() *flag.FlagSet {
 	return flags
 }
 
-func compareCommand(arguments []string) error {
+func compareCommand(ctx context.Context, arguments []string) error {
 	var given options
 	flags := newFlags()
 	flags.StringVar(&given.programs[reference], "reference", "nats-server", "the `program` to compare with")
@@ -103,8 +112,6 @@ func compareCommand(arguments []string) error {
 		}
 		return nil
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
-	defer stop()
 	return compare(ctx, rows, given)
 }
 
@@ -118,6 +125,18 @@ func parseSizes(list string) ([]int, error) {
 		sizes = append(sizes, size)
 	}
 	return sizes, nil
+}
+
+func profileCommand(ctx context.Context, arguments []string) error {
+	flags := newFlags()
+	program := flags.String("weir", "weir-server", "Weir's `program`, with its symbols")
+	if err := flags.Parse(arguments); err != nil {
+		return err
+	}
+	if flags.NArg() < 1 {
+		return errors.New("name the results of a run, and optionally those of one with a memory limit")
+	}
+	return profileMisses(ctx, flags.Args(), *program)
 }
 
 func reportCommand(arguments []string) error {

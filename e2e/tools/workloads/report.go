@@ -11,8 +11,6 @@ import (
 	"strings"
 )
 
-const worstRowsShown = 8
-
 // The rows whose absolute figures are published. The last is Weir's largest loss.
 var headlines = []struct{ row, label string }{
 	{"core/headers/128", "Core NATS with headers, 128 B"},
@@ -35,8 +33,7 @@ func report(runs []results, plotFile string) string {
 	first := runs[0]
 	parts := []string{
 		"## All workloads",
-		fmt.Sprintf("A ratio is Weir's median of %d rounds divided by that of nats-server %s, on %s.",
-			first.Rounds, first.ReferenceVersion, first.Machine),
+		fmt.Sprintf("A ratio is Weir's median over the rounds divided by that of nats-server %s, on %s.", first.ReferenceVersion, first.Machine),
 		summaryTable(runs),
 	}
 	for _, run := range runs {
@@ -53,7 +50,7 @@ func report(runs []results, plotFile string) string {
 	if plotFile != "" {
 		parts = append(parts, fmt.Sprintf("![%s](%s)", plotTitle, plotFile))
 	}
-	parts = append(parts, "## Worst rows", worstTable(runs), "## Rates", headlineTable(first))
+	parts = append(parts, "## Rows that miss a target", missesSection(runs), "## Rates", headlineTable(first))
 	if row, ok := first.find(failoverName); ok {
 		parts = append(parts, "## Failover", failoverTable(row))
 	}
@@ -76,10 +73,12 @@ func summaryTable(runs []results) string {
 		return func(rows []rowResult) string { return strconv.Itoa(count(rows, matches)) }
 	}
 	header := []string{"Measure"}
+	rounds := []string{"Rounds"}
 	for _, run := range runs {
 		header = append(header, run.title())
+		rounds = append(rounds, strconv.Itoa(run.Rounds))
 	}
-	var lines [][]string
+	lines := [][]string{rounds}
 	add := func(label string, of measure) {
 		line := []string{label}
 		for _, run := range runs {
@@ -112,30 +111,6 @@ func worstFirst(runs []results, key func(rowResult) string) []string {
 		}
 	}
 	return keys
-}
-
-func worstTable(runs []results) string {
-	header := []string{"Row", "Target for CPU"}
-	for _, run := range runs {
-		header = append(header, run.title()+": CPU", "Range", "Duration")
-	}
-	names := worstFirst(runs, func(row rowResult) string { return row.Name })
-	var lines [][]string
-	for _, name := range names[:min(worstRowsShown, len(names))] {
-		var target string
-		var cells []string
-		for _, run := range runs {
-			row, ok := run.find(name)
-			if !ok {
-				cells = append(cells, "", "", "")
-				continue
-			}
-			target = fmt.Sprint(row.cpuTarget())
-			cells = append(cells, costRatio(row, cpuSeconds), rangeCell(row, cpuSeconds), costRatio(row, seconds))
-		}
-		lines = append(lines, slices.Concat([]string{"`" + name + "`", target}, cells))
-	}
-	return table(header, lines)
 }
 
 func headlineTable(run results) string {
@@ -186,10 +161,18 @@ func ratioCell(ratio float64, isLoss bool) string {
 	return number(ratio)
 }
 
-// table aligns all columns but the first to the right.
-func table(header []string, lines [][]string) string {
+// table aligns the first column and the further text columns to the left, and all others to the right.
+func table(header []string, lines [][]string, textColumns ...int) string {
+	rule := "|---|"
+	for column := 1; column < len(header); column++ {
+		if slices.Contains(textColumns, column) {
+			rule += "---|"
+		} else {
+			rule += "--:|"
+		}
+	}
 	format := func(cells []string) string { return "| " + strings.Join(cells, " | ") + " |" }
-	text := []string{format(header), "|---|" + strings.Repeat("--:|", len(header)-1)}
+	text := []string{format(header), rule}
 	for _, cells := range lines {
 		text = append(text, format(cells))
 	}

@@ -86,6 +86,49 @@ func TestTheReportShowsLossesAndLeavesFailuresOutOfTheMean(t *testing.T) {
 	}
 }
 
+func TestTheReportListsEveryMissOfEitherRunWithItsFloor(t *testing.T) {
+	profiled := func(row rowResult) rowResult {
+		row.Profile = &profile{KernelShare: 0.5, Largest: []share{{"kernel: network", 0.4}, {"tokio", 0.1}}}
+		return row
+	}
+	text := report([]results{
+		{Rounds: 3, Rows: []rowResult{rowWith("slow", 0.2, 1.5), rowWith("good", 0.4, 1), rowWith("limited", 0.3, 1), profiled(rowWith("costly", 0.8, 1))}},
+		{Rounds: 1, MemoryLimit: "256MiB", Rows: []rowResult{rowWith("good", 0.5, 1), profiled(rowWith("limited", 0.6, 1))}},
+	}, "")
+	expected := strings.Join([]string{
+		"| `costly/128` | **0.80** |  | 1.00 |  | 0.5 | 0.40 | 40% kernel: network; 10% tokio |",
+		"| `limited/128` | 0.30 | **0.60** | 1.00 | 1.00 | 0.5 | 0.30 with the limit | 40% kernel: network; 10% tokio |",
+		"| `slow/128` | 0.20 |  | **1.50** |  | 0.5 |  |  |",
+	}, "\n")
+	check(t, "the misses", strings.Contains(text, "|---|\n"+expected+"\n\n"), true)
+	check(t, "the rounds", strings.Contains(text, "| Rounds | 3 | 1 |"), true)
+}
+
+func TestAProfileSumsFunctionsByTheirCrateOrName(t *testing.T) {
+	symbols, err := parseSymbols(`
+		40 [k] tcp_sendmsg_locked
+		10 [k] rep_movs_alternative
+		20 [.] _RINvNtCsiNek_4core3ptr9drop_glueNtNtCs5t9D_5tokio4sync6NotifyE
+		25 [.] _RINvNtCs8n2o_6engine6router5routeNtNtCs5t9D_5tokio4sync6NotifyE
+		5 [.] mi_free
+	`)
+	check(t, "parsing", err, nil)
+	made, err := profileOf(symbols)
+	check(t, "summing", err, nil)
+	check(t, "the kernel", made.KernelShare, 0.5)
+	check(t, "the shares", made.describe(), "40% kernel: network; 25% Weir and other libraries; 20% tokio")
+}
+
+func TestResumingKeepsOnlyFinishedRowsOfTheSameKindOfRun(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "results.json")
+	check(t, "saving", sampleRun().save(file), nil)
+	rows, err := finishedRows(file, results{Rounds: 1, Selected: 5})
+	check(t, "resuming", err, nil)
+	check(t, "the rows", len(rows), 3)
+	_, err = finishedRows(file, results{Rounds: 3, Selected: 5})
+	check(t, "other rounds are refused", err != nil, true)
+}
+
 func TestThePlotHasEveryMeasuredRowOnALogarithmicAxis(t *testing.T) {
 	var drawing struct {
 		Circles []struct {

@@ -23,6 +23,8 @@ type cost struct {
 	// A failover has only these two.
 	SecondsToPublish  float64 `json:"seconds_to_publish,omitzero"`
 	SecondsToDelivery float64 `json:"seconds_to_delivery,omitzero"`
+	// Only a profiled trial has them.
+	symbols []symbol
 }
 
 type rowResult struct {
@@ -33,6 +35,13 @@ type rowResult struct {
 	Reference []cost `json:"reference"`
 	Weir      []cost `json:"weir"`
 	Error     string `json:"error,omitzero"`
+	// It comes from a further round of Weir, whose cost does not count.
+	Profile *profile `json:"profile,omitzero"`
+}
+
+// isMeasured says whether the row counts for the means.
+func (r rowResult) isMeasured() bool {
+	return r.Error == "" && r.Name != failoverName
 }
 
 type results struct {
@@ -49,9 +58,7 @@ type results struct {
 
 // measured returns the rows that count for the means.
 func (r results) measured() []rowResult {
-	return slices.DeleteFunc(slices.Clone(r.Rows), func(row rowResult) bool {
-		return row.Error != "" || row.Name == failoverName
-	})
+	return slices.DeleteFunc(slices.Clone(r.Rows), func(row rowResult) bool { return !row.isMeasured() })
 }
 
 // failed returns the names of the rows that have an error.

@@ -27,7 +27,8 @@ type setup struct {
 	program     string
 	memoryLimit string
 	// It divides the amount of work.
-	shrink int
+	shrink     int
+	isProfiled bool
 }
 
 // A trial owns its directory, servers and clients.
@@ -92,6 +93,21 @@ func (t *trial) close() {
 // measure records what the servers spend on work, which makes that many operations.
 func (t *trial) measure(operations int, work func() error) error {
 	t.phaseTimer.Reset(phaseTimeout)
+	if !t.isProfiled {
+		return t.recordCost(operations, work)
+	}
+	recorder, err := t.startRecorder()
+	if err != nil {
+		return err
+	}
+	if err := t.recordCost(operations, work); err != nil {
+		return err
+	}
+	t.cost.symbols, err = t.finishRecording(recorder)
+	return err
+}
+
+func (t *trial) recordCost(operations int, work func() error) error {
 	before, err := usageOf(t.servers)
 	if err != nil {
 		return err
