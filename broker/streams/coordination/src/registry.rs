@@ -4,6 +4,7 @@ mod census;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 pub use census::Totals;
 use census::{Census, Entry};
@@ -16,12 +17,17 @@ use replicas::replica::Replica;
 
 use super::offline::OfflineReplicas;
 
+/// The census is updated after so many replicas have closed, or they would pile up in its queues while no report is requested.
+const CLOSED_PER_CENSUS: u64 = 1024;
+
 #[derive(Default)]
 pub struct Registry {
     open: RwLock<Open>,
     queues: Arc<Queues>,
     /// Locked before `open`. Its holder never waits for a replica's state.
     census: Mutex<Census>,
+    /// How many replicas have been closed.
+    closed: AtomicU64,
     /// Replicas that are out of service. One that failed while it was open is in both lists until it is reopened.
     pub offline: OfflineReplicas,
 }
@@ -84,13 +90,22 @@ impl Registry {
 
     /// An account's usage in the streams that this server leads.
     pub fn account_usage(&self, account: &str) -> TierUsage {
-        let (mut sum, busy) = self.read_census(|census| census.led_by(account));
-        for local in busy {
+        // The census reads the changed replicas of all accounts, which an account with few of them should not pay for.
+        let (mut sum, uncounted) = match self.has_most_replicas(account) {
+            true => self.read_census(|census| census.led_by(account)),
+            false => (TierUsage::new(), self.of_account(account)),
+        };
+        for local in uncounted {
             if local.replica.is_leader() && local.replica.account() == account {
                 allowance::add(&mut sum, &local.replica.usage());
             }
         }
         sum
+    }
+
+    fn has_most_replicas(&self, account: &str) -> bool {
+        let open = self.open.read();
+        open.of_account(account).count() * 2 > open.by_key.len()
     }
 
     pub fn totals(&self) -> Totals {
@@ -224,9 +239,11 @@ impl Registry {
         open.by_group.remove(&group);
         self.queues.push_all(group);
         drop(open);
-        // Without this, closed replicas would pile up in the census's queues while no report is requested.
-        self.note_failed_reads();
-        self.read_census(|_| ());
+        let closed = self.closed.fetch_add(1, Ordering::Relaxed) + 1;
+        if closed.is_multiple_of(CLOSED_PER_CENSUS) {
+            self.note_failed_reads();
+            self.read_census(|_| ());
+        }
         Some(local)
     }
 }
