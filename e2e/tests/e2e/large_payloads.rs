@@ -1,7 +1,7 @@
 //! Payloads that stay in the files of the WAL, on a real file system.
 
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use e2e::mqtt::Version::V311;
@@ -74,6 +74,42 @@ async fn they_survive_a_kill_a_copy_and_the_deletion_of_another_stream() {
         assert_complete(&broker, "A").await;
         broker.kill().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flipped_bit_in_one_of_them_loses_only_that_message() {
+    const CORRUPT: u64 = 12;
+    let payload = |seq: u64| format!("<{seq:03}>").repeat(8_000);
+    let dir = tempfile::tempdir().unwrap();
+    let broker = Broker::start(Setup::alone("solo", dir.path())).await;
+    let context = broker.jetstream().await;
+    create_stream(&context, &stream_config("A", 1)).await;
+    for seq in 1..=MESSAGES {
+        let ack = context.publish("a", payload(seq).into());
+        ack.await.unwrap().await.unwrap();
+    }
+    let setup = broker.stop().await;
+    let logs = files(&setup.store_dir, ".wal");
+    let is_link = |path: &&PathBuf| path.iter().any(|part| part == "streams");
+    let link = logs.iter().find(is_link).expect("payloads are borrowed");
+    let mut bytes = std::fs::read(link).unwrap();
+    let text = &payload(CORRUPT).into_bytes()[..10];
+    let place = bytes.windows(text.len()).position(|it| it == text);
+    bytes[place.unwrap() + 100] ^= 1;
+    std::fs::write(link, bytes).unwrap();
+
+    let broker = Broker::start(setup).await;
+    broker.logs("corrupt").await;
+    let context = broker.jetstream().await;
+    let stream = context.get_stream("A").await.unwrap();
+    for seq in 1..=MESSAGES {
+        let served = stream.get_raw_message(seq).await.ok().map(|it| it.payload);
+        let expected = (seq != CORRUPT).then(|| payload(seq).into());
+        assert!(served == expected, "{seq}");
+    }
+    let ack = context.publish("a", "more".into()).await.unwrap();
+    assert_eq!(ack.await.unwrap().sequence, MESSAGES + 1);
+    broker.kill().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

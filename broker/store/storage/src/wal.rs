@@ -88,7 +88,7 @@ pub struct Damage {
     pub len: u64,
     /// The groups whose records were lost. `None` if they are unknown, so that any group may be affected.
     pub groups: Option<Vec<GroupId>>,
-    /// The groups whose log has been removed since, and which are therefore no longer affected.
+    /// The groups that are no longer affected, because their log has been removed, or the corrupt entry purged.
     pub repaired: BTreeSet<GroupId>,
 }
 

@@ -29,6 +29,8 @@ pub(super) struct Recovered {
     pub groups: BTreeMap<GroupId, Group>,
     pub segments: Segments,
     pub damage: Vec<Damage>,
+    /// The entries whose body alone is corrupt: the position in `damage`, the group and the index.
+    corrupt_entries: Vec<(usize, GroupId, u64)>,
     /// Number of the last segment, 0 if there is none.
     pub last: u32,
     /// Where the last segment ends, or ended before it was cut short.
@@ -106,6 +108,7 @@ fn read_segments(store: &Store, found: &[Found], note: Note) -> Result<Recovered
         recovered.note_missing_last();
     }
     recovered.note_lost_beginnings();
+    recovered.excuse_purged_entries();
     Ok(recovered)
 }
 
@@ -203,6 +206,15 @@ impl Recovered {
         }
     }
 
+    /// A log has not lost an entry that it had purged. If a stream borrows the corrupt bytes, it loses only that message.
+    fn excuse_purged_entries(&mut self) {
+        for (position, id, index) in self.corrupt_entries.drain(..) {
+            if self.groups.get(&id).is_some_and(|it| index < it.first()) {
+                self.damage[position].repaired.insert(id);
+            }
+        }
+    }
+
     fn read_segment(&mut self, store: &Store, found: &Found, known: Known) -> Result<(), Error> {
         let path = store.path(found.number);
         if found.header.is_none() {
@@ -286,6 +298,10 @@ impl Recovered {
                 self.apply(segment, offset, &header, body);
             }
             Item::BadBody { offset, header } => {
+                if header.kind == Kind::Entry {
+                    let entry = (self.damage.len(), header.group, header.index);
+                    self.corrupt_entries.push(entry);
+                }
                 let len = u64::from(header.body_len);
                 self.note_damage(segment, offset, len, Some(header.group));
                 self.apply(segment, offset, &header, None);

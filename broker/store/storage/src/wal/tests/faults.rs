@@ -272,6 +272,23 @@ fn a_damaged_group_keeps_no_segment_and_is_still_known_to_be_damaged() {
 }
 
 #[test]
+fn a_corrupt_entry_is_a_loss_only_until_it_is_purged() {
+    for (purged, loss) in [(false, Loss::Certain), (true, Loss::Nothing)] {
+        let fs = written_log(1);
+        let wal = open(&fs);
+        if purged {
+            wal.log(GroupId(0)).purge_to(0).unwrap();
+        }
+        wal.close().unwrap();
+        let body = u64::from(segment::FIRST_RECORD) + 2 * record::HEADER_LEN as u64 + 10;
+        fs.flip_bit(&segments(&fs)[0], body, 0).unwrap();
+        let wal = open(&fs);
+        assert_eq!((wal.damaged().len(), wal.loss(GroupId(0))), (1, loss));
+        assert_entries(&wal.log(GroupId(0)), 1..ENTRIES, 200);
+    }
+}
+
+#[test]
 fn a_read_checks_the_bytes_again() {
     let fs = SimFs::new(1);
     let wal = open(&fs);
